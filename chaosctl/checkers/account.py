@@ -75,8 +75,7 @@ class AcknowledgedCopied:
             while saves and saves[0].time <= call.last.time:
                 save = saves.popleft()
                 saved[save.ballot][save.node] = save.count
-            per_ballot = [sum(count >= _place(call) for count in counts.values()) for counts in saved.values()]
-            replicas = max(per_ballot, default=0)
+            replicas = _count_replicas(saved, _place(call))
             if replicas < needed:
                 nodes = count_text(replicas, "node")
                 why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had saved it."
@@ -159,6 +158,15 @@ def _acknowledged_entries(recording: Recording) -> list[Call]:
     return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
 
 
+def _count_replicas(saved: dict[Ballot, dict[str, int]], place: int) -> int:
+    """Return the most nodes that have saved the entry at `place` under the same ballot, that is, for one leader."""
+    most = 0
+    for entries_by_node in saved.values():
+        replicas = sum(entries >= place for entries in entries_by_node.values())
+        most = max(most, replicas)
+    return most
+
+
 def _required_replicas(recording: Recording) -> int:
     if recording.info.options.get("rule") == "none":
         return 1
@@ -180,19 +188,39 @@ def _inconsistent_answers(recording: Recording, statement: _Statement, opening: 
     answers = _acknowledged_entries(recording) + answered(recording, "balance")
     advances: list[Call] = []  # The answers that had a higher place than all before them.
     for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
-        place = _place(call)
-        balance = int(call.result["balance"])
-        if place >= len(balances) or balances[place] != balance:
-            truth = f"gives {balances[place]}" if place < len(balances) else f"ends with entry {len(balances) - 1}"
-            why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {truth}."
-            yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
-        earlier = next((other for other in reversed(advances) if other.last.time < call.invoked.time), None)
-        entries_seen = place - 1 if call.invoked.f in ENTRY_OPERATIONS else place
-        if earlier and entries_seen < _place(earlier):
-            evidence = (operation_evidence(answer.last, _answer_text(answer)) for answer in (earlier, call))
-            yield violated(f"An answer is older than an earlier answer: {_answer_text(call)}.", *evidence)
-        if not advances or place > _place(advances[-1]):
+        yield from _wrong_balance(call, balances, statement)
+        yield from _stale_place(call, advances)
+        if not advances or _place(call) > _place(advances[-1]):
             advances.append(call)
+
+
+def _wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
+    """Compare an answer with `balances`, which has the statement's balance at each place."""
+    place = _place(call)
+    balance = int(call.result["balance"])
+    if place >= len(balances):
+        truth = f"ends with entry {len(balances) - 1}"
+    elif balances[place] != balance:
+        truth = f"gives {balances[place]}"
+    else:
+        return
+    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {truth}."
+    yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
+
+
+def _stale_place(call: Call, advances: list[Call]) -> Iterator[CheckResult]:
+    """Compare an answer with the highest place that any client had received before its request."""
+    entries_seen = _place(call)
+    if call.invoked.f in ENTRY_OPERATIONS:
+        entries_seen -= 1  # The place includes the call's own entry.
+    preceding = (answer for answer in reversed(advances) if answer.last.time < call.invoked.time)
+    earlier = next(preceding, None)
+    if earlier and entries_seen < _place(earlier):
+        yield violated(
+            f"An answer is older than an earlier answer: {_answer_text(call)}.",
+            operation_evidence(earlier.last, _answer_text(earlier)),
+            operation_evidence(call.last, _answer_text(call)),
+        )
 
 
 def _refused_but_listed(recording: Recording, statement: _Statement) -> Iterator[CheckResult]:
@@ -214,7 +242,9 @@ def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
 
 
 def _entry_of(call: Call) -> _Entry:
-    return _Entry(int(call.invoked.value["number"]), _amount(call) if call.invoked.f == "deposit" else -_amount(call))
+    number = int(call.invoked.value["number"])
+    sign = 1 if call.invoked.f == "deposit" else -1
+    return _Entry(number, sign * _amount(call))
 
 
 def _amount(call: Call) -> int:

@@ -83,13 +83,7 @@ def silence_in_simulation(recording: Recording) -> CheckResult | None:
     """
     if not recording.info.is_simulated:
         return None
-    disturbed: dict[str, list[Span]] = defaultdict(list)
-    for fault in occurrences(recording, NEVER):
-        if fault.row.kind in NODE_FAULTS:
-            for node in fault.row.targets:
-                disturbed[node].append((fault.start_ns, NEVER if fault.row.kind == "stall" else fault.end_ns))
-    for node, downtimes in downtimes_of(recording).items():
-        disturbed[node] += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+    disturbed = _node_fault_spans(recording)
     timeout_ns = round(recording.info.timeout * 1e9)
     requests = [request for request in _delivered_requests(recording) if request.read_ns < request.sent_ns + timeout_ns]
     # The node may wait for others as long as the client waits for it, or until its own long timeouts are over.
@@ -112,8 +106,8 @@ class _Request:
 def _delivered_requests(recording: Recording) -> list[_Request]:
     """Return the requests of clients that reached a node, each with the time of its first answer."""
     nodes = set(recording.info.nodes)
-    in_transit: dict[int, _Request] = {}
-    unanswered: dict[tuple[str, int | None], _Request] = {}
+    in_transit: dict[int, _Request] = {}  # By the ID in the message log.
+    unanswered: dict[tuple[str, int | None], _Request] = {}  # By client and `msg_id`.
     delivered: list[_Request] = []
     for row in recording.messages():
         if row.status == "delivered" and row.id in in_transit:
@@ -123,17 +117,32 @@ def _delivered_requests(recording: Recording) -> list[_Request]:
             continue  # Neither a request nor an answer.
         elif row.dest in nodes and row.in_reply_to is None:
             sent = _Request(intern(row.dest), intern(row.type), row.time)  # Shared names halve the memory.
-            unanswered[row.process, row.msg_id] = in_transit[row.id] = sent
+            in_transit[row.id] = sent
+            unanswered[row.process, row.msg_id] = sent
         elif request := unanswered.pop((row.dest, row.in_reply_to), None):
             request.answered_ns = row.time  # Any node may answer, because requests can be forwarded.
     return delivered
+
+
+def _node_fault_spans(recording: Recording) -> defaultdict[str, list[Span]]:
+    """Return when each node was down, or the target of one of NODE_FAULTS."""
+    spans: defaultdict[str, list[Span]] = defaultdict(list)
+    for fault in occurrences(recording, NEVER):
+        if fault.row.kind in NODE_FAULTS:
+            end_ns = NEVER if fault.row.kind == "stall" else fault.end_ns
+            for node in fault.row.targets:
+                spans[node].append((fault.start_ns, end_ns))
+    for node, downtimes in downtimes_of(recording).items():
+        spans[node] += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+    return spans
 
 
 def _ignored_without_faults(recording: Recording, requests: list[_Request]) -> list[_Request]:
     if any(row.why == "loss" for row in recording.messages()):
         return []  # A node may wait for a message that the network lost.
     disturbed = dict.fromkeys(recording.info.nodes, _disturbed_spans(recording, requests))
-    return _ignored_by_worst_node(requests, MAX_ANSWER_NS, max(row.time for row in recording.operations), disturbed)
+    end_ns = max(row.time for row in recording.operations)
+    return _ignored_by_worst_node(requests, MAX_ANSWER_NS, end_ns, disturbed)
 
 
 def _disturbed_spans(recording: Recording, requests: list[_Request]) -> list[Span]:
@@ -147,8 +156,11 @@ def _disturbed_spans(recording: Recording, requests: list[_Request]) -> list[Spa
             answered_sent_ns[request.node, request.type].append(request.sent_ns)
 
     def recovered_ns(end_ns: int) -> int:
-        firsts = (next((time for time in times if time >= end_ns), NEVER) for times in answered_sent_ns.values())
-        return max([end_ns + RECOVERY_NS, *firsts])
+        latest_ns = end_ns + RECOVERY_NS
+        for times in answered_sent_ns.values():
+            first_served_ns = next((time for time in times if time >= end_ns), NEVER)
+            latest_ns = max(latest_ns, first_served_ns)
+        return latest_ns
 
     spans = [(fault.start_ns, fault.end_ns) for fault in occurrences(recording, NEVER)]
     for downtimes in downtimes_of(recording).values():

@@ -126,7 +126,8 @@ def _judge_commits(recording: Recording) -> CheckResult:
 
 def _balanced_legs(transaction: Transaction) -> Legs:
     """Return a transaction's legs; none if they do not add up to zero, which means that some are unknown."""
-    legs = tuple(sorted((account, change) for account, change in (transaction.effects or {}).items() if change))
+    effects = transaction.effects or {}
+    legs = tuple(sorted((account, change) for account, change in effects.items() if change))
     totals: Counter[str] = Counter()
     for account, change in legs:
         totals[unit_of(account)] += change
@@ -199,10 +200,24 @@ def _judge_balances(recording: Recording) -> CheckResult:
     opening = opening_balances(recording)
     audits = final_audits(recording) or _last_read_as_audit(recording)
     last_ns = max((audit.call.invoked.time for audit in audits), default=0)
-    if not opening or not any(call.outcome != "info" and call.last.time < last_ns for call in calls):
+    has_earlier_answer = any(call.outcome != "info" and call.last.time < last_ns for call in calls)
+    if not opening or not has_earlier_answer:
         return too_few(
             recording, "Nothing was compared. This needs answered transfers, and balances before and after them."
         )
+
+    transfers = _possible_transfers(calls)
+    if transfers is None:
+        return not_applicable(recording, "The values of some transfers are not of the form {from, to, amount}.")
+    for audit in audits:
+        if violation := _impossible_balance(audit, opening, transfers):
+            return violation
+    acknowledged = sum(call.outcome == "ok" for call in calls)
+    return passed("The final balances fit the answers that clients received.", ok=acknowledged)
+
+
+def _possible_transfers(calls: list[Call]) -> list[_Transfer] | None:
+    """Return the transfers that were not refused, or None if one of them is malformed."""
     transfers = []
     for call in calls:
         if call.outcome == "fail":
@@ -211,12 +226,8 @@ def _judge_balances(recording: Recording) -> CheckResult:
             case {"from": source, "to": target, "amount": amount} if type(amount) is int:
                 transfers.append(_Transfer(call, str(source), str(target), amount))
             case _:
-                return not_applicable(recording, "The values of some transfers are not of the form {from, to, amount}.")
-    for audit in audits:
-        if violation := _impossible_balance(audit, opening, transfers):
-            return violation
-    acknowledged = sum(call.outcome == "ok" for call in calls)
-    return passed("The final balances fit the answers that clients received.", ok=acknowledged)
+                return None
+    return transfers
 
 
 def _last_read_as_audit(recording: Recording) -> list[Audit]:
@@ -236,6 +247,7 @@ def _impossible_balance(audit: Audit, opening: dict[str, int], transfers: list[_
         if call.outcome == "ok" and call.last.time < audit.call.invoked.time:
             highest[source] -= amount
             lowest[target] += amount
+
     for account, balance in audit.balances.items():
         if account in opening and not lowest[account] <= balance <= highest[account]:
             bound = f"at least {lowest[account]}" if balance < lowest[account] else f"at most {highest[account]}"

@@ -120,15 +120,22 @@ class _Tally:
 
     def quorums(self, size: int) -> list[list[Accepted]]:
         """Return the first `size` acceptances of each proposal that has that many, lowest ballot first."""
-        groups = (list(group.values()) for ballots in self._accepted.values() for group in ballots.values())
-        return sorted((group[:size] for group in groups if len(group) >= size), key=lambda group: group[0].ballot)
+        quorums = []
+        for ballots in self._accepted.values():
+            for by_acceptor in ballots.values():
+                acceptances = list(by_acceptor.values())
+                if len(acceptances) >= size:
+                    quorums.append(acceptances[:size])
+        return sorted(quorums, key=lambda quorum: quorum[0].ballot)
 
 
 def _choices(recording: Recording) -> Iterator[_Choice]:
     for learned in events_of(recording, Learned, ChosenSeen):
         yield _Choice(learned.slot, learned.value, [learned])
     if recording.info.workload == SINGLE_DECREE_WORKLOAD:
-        yield from (_Choice(0, call.result, [call.last]) for call in calls_of(recording) if call.result is not None)
+        for call in calls_of(recording):
+            if call.result is not None:
+                yield _Choice(slot=0, value=call.result, sources=[call.last])
     if recording.info.quorum is not None:
         tally = _Tally(recording)
         for accepted in events_of(recording, Accepted):

@@ -136,6 +136,7 @@ def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, 
     if shared := sorted(account for account, count in holders.items() if count > 1):
         why = f"Several nodes claim to hold the same account: {', '.join(shared[:MAX_EXAMPLES])}."
         return not_applicable(recording, why)
+
     surplus: Counter[str] = Counter()
     for audit in audits:
         for account, balance in audit.balances.items():
@@ -149,12 +150,19 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
     """Decide whether transfers in progress, stuck transfers or nothing explain a surplus, which may be negative."""
     settled_ns = settled_by_ns(recording)
     replays = replays_of(recording)
-    begun = {gid: transaction for gid, transaction in transactions_of(recording).items() if transaction.all(Committed)}
-    recent = {gid for gid in begun if not begun[gid].is_decided_by(settled_ns) and not begun[gid].all(Aborted)}
+    begun: set[str] = set()  # Committed on at least one node.
+    recent: set[str] = set()  # Begun, and too young to be due on all nodes.
+    for gid, transaction in transactions_of(recording).items():
+        if transaction.all(Committed):
+            begun.add(gid)
+            if not transaction.is_decided_by(settled_ns) and not transaction.all(Aborted):
+                recent.add(gid)
+
     explained_audits = sum(replay.included is not None for replay in replays)
     if recent and explained_audits < len(audits):
         why = f"The final audits do not add up, but {len(recent)} transfers were still in progress."
         return unsettled(recording, why)
+
     changes = _audited_changes(replays, unit)
     if surplus == sum(changes[gid] for gid in recent):
         return passed("The final audits add up, including transfers in progress.", on_their_way=surplus)
@@ -177,6 +185,7 @@ def _wrong_total(
     for gid in stuck[:MAX_EXAMPLES]:
         commit = transactions_of(recording)[gid].all(Committed)[0]
         evidence.append(event_evidence(commit, f"committed {gid}, which changed the total by {changes[gid]:+}"))
+
     if not stuck or surplus != changes.total():  # Even if all transfers completed, the total would be wrong.
         return violated(why, *evidence)
     dead = {transfer_of(gid) for gid in dead_letters(recording)}
@@ -258,11 +267,15 @@ def _cuts(recording: Recording, node: str, audits: list[Call]) -> Iterator[_Cut]
         while applied < len(commits) and commits[applied].event.time < audit.invoked.time:
             changes.update(commits[applied].effects)
             applied += 1
+
         first_later = bisect_right(commits, audit.last.time, key=lambda commit: commit.event.time)
         concurrent = commits[applied:] if on_server else commits[applied:first_later]
         earlier = commits[max(0, applied - MAX_EXAMPLES) : applied]
-        minus_expected = {account: -opening.get(account, 0) - changes[account] for account in (*audit.result, *changes)}
-        yield _Cut(audit, earlier, concurrent + unreported, _add(audit.result, minus_expected))
+
+        accounts = (*audit.result, *changes)
+        minus_expected = {account: -opening.get(account, 0) - changes[account] for account in accounts}
+        difference = _add(audit.result, minus_expected)
+        yield _Cut(audit, earlier, concurrent + unreported, difference)
 
 
 def _add(left: Effects, right: Effects) -> _Changes:

@@ -68,7 +68,10 @@ def _reused_ids(attempts: list[Attempt]) -> Iterator[CheckResult]:
     first: dict[tuple[str, str], Attempt] = {}
     for attempt in attempts:
         row = attempt.row
-        if row.type == "ok" and (earlier := first.setdefault((row.f, row.value), attempt)).key != attempt.key:
+        if row.type != "ok":
+            continue
+        earlier = first.setdefault((row.f, row.value), attempt)
+        if earlier.key != attempt.key:  # Retries of one operation share their key.
             text = f"{row.f} returned it {at(earlier.row.time)} and {at(row.time)}"
             evidence = Evidence(text, operations=(earlier.row.index, row.index), time_ns=row.time)
             yield violated(f"Two different operations got the ID {row.value}.", evidence)
@@ -86,6 +89,7 @@ def _surplus_ids(final: FinalReading, traces: list[Trace], attempts: list[Attemp
 
 
 def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: list[Trace]) -> CheckResult:
+    """Report the lost operations as overdue. If all may merely be late, they are only suspected."""
     lost = [trace for trace in incomplete if _why_lost(final, trace)]
     incomplete = sorted(lost or incomplete, key=lambda trace: not trace.is_acknowledged)
     evidence = [_evidence(trace) for trace in incomplete[:MAX_SHOWN_OPERATIONS]]
@@ -118,10 +122,19 @@ def _judge_complete(final: FinalReading, traces: list[Trace]) -> CheckResult:
     if not outcomes:
         return untested("No operation with effects was acknowledged. Set a longer duration.")
     why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the right effects after {_waited(final)}"
-    if names := dict.fromkeys(name for contract in final.contracts.values() for name in contract.outcomes if name):
-        why += f" ({', '.join(f'{outcomes[name]} {name}' for name in names)})"
+    if names := _outcome_names(final):
+        breakdown = ", ".join(f"{outcomes[name]} {name}" for name in names)
+        why += f" ({breakdown})"
     later = "Nothing was pending." if final.reading.is_idle else "Add [expect.pending] to rule out later duplicates."
     return passed(f"{why}. {later}", acknowledged=outcomes.total())
+
+
+def _outcome_names(final: FinalReading) -> list[str]:
+    """Return the names of the valid combinations of effects, each once, in the order of the contracts."""
+    names: list[str] = []
+    for contract in final.contracts.values():
+        names += [name for name in contract.outcomes if name and name not in names]
+    return names
 
 
 def _why_inconclusive(final: FinalReading) -> str:
@@ -129,7 +142,8 @@ def _why_inconclusive(final: FinalReading) -> str:
         return "Effects were still arriving. Reduce workload.rate, or raise expect.deadline."
     if pending := _pending_text(final):
         return f"They may be late: {pending}. {WAIT_LONGER}"
-    return f"They may be late. {WAIT_LONGER if final.reading.pending else 'Add [expect.pending] or expect.deadline.'}"
+    advice = WAIT_LONGER if final.reading.pending else "Add [expect.pending] or expect.deadline."
+    return f"They may be late. {advice}"
 
 
 def _pending_text(final: FinalReading) -> str:
@@ -144,6 +158,7 @@ def _waited(final: FinalReading) -> str:
 def _evidence(trace: Trace) -> Evidence:
     if trace.attempt is None:
         return Evidence(f"{trace.operation} {trace.id}, whose ID no client received: found {trace.found}")
-    row, how = trace.attempt.row, "acknowledged" if trace.is_acknowledged else "not acknowledged"
+    row = trace.attempt.row
+    how = "acknowledged" if trace.is_acknowledged else "not acknowledged"
     text = f"{trace.operation} {trace.id}, {how} {at(row.time)}: found {trace.found}"
     return Evidence(text, operations=(row.index,), time_ns=row.time)

@@ -97,6 +97,7 @@ class QuorumBacked:
         for vote in events_of(recording, Voted, Granted):
             if vote.node in hosts_of(recording, vote.role):
                 votes[vote.term, vote.candidate].setdefault(vote.node, vote)
+
         leaders = events_of(recording, BecameLeader, LeaseRenewed)
         for leader in leaders:
             cast = votes[leader.term, leader.node]
@@ -118,20 +119,18 @@ class LeasesDisjoint:
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        leases, suspicion = 0, None
+        leases = 0
+        suspicion = None
         for lease, rival in _leases_with_rivals(recording):
             leases += 1
             if rival is None:
                 continue
             until_ns = _expiry_ns(rival)
-            finding = violated(
-                f"{lease.node} held the lease under token {lease.term} while {rival.node} still held it.",
-                event_evidence(rival, f"held it under token {rival.term} until {until_ns / 1e9:.3f} s, from"),
-                event_evidence(lease, f"held it under token {lease.term}, from"),
-            )
+            finding = _overlap(lease, rival)
             # A lease seems to end later if a busy machine delayed its event.
             duration_ns = until_ns - rival.time
-            if until_ns - lease.time > lost_ns(recording, rival.time - duration_ns, until_ns):
+            overlap_ns = until_ns - lease.time
+            if overlap_ns > lost_ns(recording, rival.time - duration_ns, until_ns):
                 return finding
             suspicion = suspected_on_busy_machine(finding, recording)
         return suspicion or passed("No two nodes held the lease at the same time.", leases=leases)
@@ -168,8 +167,18 @@ def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, L
             case SteppedDown():
                 held.pop(event.node, None)
             case LeaseAcquired() if (event.node, event.incarnation) not in ended:
-                yield event, next((lease for node, lease in held.items() if node != event.node), None)
+                rivals = (lease for node, lease in held.items() if node != event.node)
+                yield event, next(rivals, None)
                 held[event.node] = event
+
+
+def _overlap(lease: LeaseAcquired, rival: LeaseAcquired) -> CheckResult:
+    until_s = _expiry_ns(rival) / 1e9
+    return violated(
+        f"{lease.node} held the lease under token {lease.term} while {rival.node} still held it.",
+        event_evidence(rival, f"held it under token {rival.term} until {until_s:.3f} s, from"),
+        event_evidence(lease, f"held it under token {lease.term}, from"),
+    )
 
 
 def _expiry_ns(lease: LeaseAcquired) -> int:

@@ -68,8 +68,10 @@ class _Logs:
         self.polls = [call for call in calls if call.invoked.f == "poll" and call.outcome == "ok"]
         self.commits = [call for call in calls if call.invoked.f == "commit_offsets" and call.outcome != "fail"]
         self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
+
         self.has_final_reads = any(call.invoked.final for call in calls)
         self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
+
         self.messages = [message for call in (*self.acknowledged, *self.polls) for message in _messages_of(call)]
         self.first_seen: dict[str, dict[int, Call]] = defaultdict(dict)
         """By key and offset, the first call that showed a message there."""
@@ -138,7 +140,10 @@ class _Logs:
             shown = ", ".join(map(str, offsets[:MAX_SHOWN_OFFSETS]))
             yield _violation(f"A poll of log {key} from offset {start} returned offset {shown}.", poll)
             return
-        expected = known_offsets[bisect_left(known_offsets, start) : bisect_left(known_offsets, offsets[-1])]
+
+        first = bisect_left(known_offsets, start)
+        last = bisect_left(known_offsets, offsets[-1])
+        expected = known_offsets[first:last]
         for offset in sorted(set(expected) - set(offsets)):
             why = f"A poll from offset {start} skipped offset {offset} of log {key}."
             yield _violation(why, self.first_seen[key][offset], poll)
@@ -165,6 +170,7 @@ class _Logs:
             for key, offset, value, send in map(_sent_message, self.acknowledged):
                 if (key, offset) in returned:
                     continue
+                # An empty answer to a poll from this offset or below shows that the log ends before the message.
                 covering = [poll for poll in polls if key in poll.invoked.value and poll.invoked.value[key] <= offset]
                 if covering and not covering[-1].result.get(key):
                     why = f"{node} lost the acknowledged message {value_text(value)}, at offset {offset} of log {key}."
@@ -180,18 +186,30 @@ class _Logs:
 
     def _forgotten_commits(self) -> Iterator[CheckResult]:
         """Find a final listing below the highest acknowledged commit. An indeterminate commit may have lowered it."""
-        for node, (*_, listing) in self._final_by_node(self.listings).items():
+        for node, listings in self._final_by_node(self.listings).items():
+            listing = listings[-1]
             for key in listing.invoked.value:
-                commits = [(call.invoked.value[key], call) for call in self.commits if key in call.invoked.value]
-                acknowledged = {offset: call for offset, call in reversed(commits) if call.outcome == "ok"}
-                indeterminate = {offset for offset, call in commits if call.outcome != "ok"}
-                if not acknowledged:
-                    continue
-                listed = listing.result.get(key, -1)
-                highest = max(acknowledged)
-                if listed < highest and listed not in indeterminate:
-                    why = f"{node} forgot the committed offset {highest} of log {key}."
-                    yield _violation(why, acknowledged[highest], listing)
+                yield from self._forgotten_commit(node, listing, key)
+
+    def _forgotten_commit(self, node: str, listing: Call, key: str) -> Iterator[CheckResult]:
+        acknowledged: dict[int, Call] = {}  # The first commit of each offset.
+        indeterminate: set[int] = set()
+        for commit in self.commits:
+            if key not in commit.invoked.value:
+                continue
+            offset = commit.invoked.value[key]
+            if commit.outcome == "ok":
+                acknowledged.setdefault(offset, commit)
+            else:
+                indeterminate.add(offset)
+        if not acknowledged:
+            return
+
+        listed = listing.result.get(key, -1)
+        highest = max(acknowledged)
+        if listed < highest and listed not in indeterminate:
+            why = f"{node} forgot the committed offset {highest} of log {key}."
+            yield _violation(why, acknowledged[highest], listing)
 
     def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
         """Group final reads by node. In an imported history, they are the reads after the last send or commit."""

@@ -86,6 +86,8 @@ class LeaderAgreed:
         members = {node for event in events_of(recording, LeaderSeen) for node in hosts_of(recording, event.role)}
         window_start_ns = info.end_ns - final_window_ns(recording)
         views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]
+
+        # A view says whom each member names as leader. It lasts until the following view.
         agreed_until_ns = 0
         for view, following in zip_longest(views, views[1:]):
             running = members - down_at(recording, max(view.time_ns, window_start_ns))
@@ -94,6 +96,7 @@ class LeaderAgreed:
                 agreed_until_ns = following.time_ns if following else info.end_ns
                 if agreed_until_ns >= window_start_ns:
                     return passed(f"At the end, all members named {leaders.pop()} as leader.", members=len(running))
+
         last = views[-1]
         names = ", ".join(f"{node}: {last.leader_of(node) or 'none'}" for node in sorted(members))
         return overdue(
@@ -185,7 +188,9 @@ def _judge_answers(recording: Recording) -> CheckResult:
     newest: _Answer | None = None
     newest_at_invocation: dict[int, _Answer | None] = {}
     by_term: dict[int, _Answer] = {}
-    for row in (row for row in recording.operations if row.f == "who-leads"):
+    for row in recording.operations:
+        if row.f != "who-leads":
+            continue
         if row.type == "invoke":
             newest_at_invocation[row.process] = newest
         elif row.type == "ok" and row.process in newest_at_invocation:
@@ -196,14 +201,18 @@ def _judge_answers(recording: Recording) -> CheckResult:
                 return violated(why, first.evidence(), answer.evidence())
             earlier = newest_at_invocation.pop(row.process)
             if earlier and answer.term < earlier.term:
-                why = (
-                    f"{row.node} named the old leader {answer.leader} (term {answer.term}) after"
-                    f" {earlier.row.node} had named {earlier.leader} (term {earlier.term})."
-                )
-                return violated(why, earlier.evidence(), answer.evidence())
+                return _old_leader_named(earlier, answer)
             if newest is None or answer.term > newest.term:
                 newest = answer
     return passed("No client received an old leader.", terms=len(by_term))
+
+
+def _old_leader_named(earlier: _Answer, later: _Answer) -> CheckResult:
+    why = (
+        f"{later.row.node} named the old leader {later.leader} (term {later.term}) after"
+        f" {earlier.row.node} had named {earlier.leader} (term {earlier.term})."
+    )
+    return violated(why, earlier.evidence(), later.evidence())
 
 
 class _Minority(NamedTuple):
@@ -225,7 +234,8 @@ def _minorities(recording: Recording) -> Iterator[_Minority]:
         for group in fault.row.groups:
             inside = len(voters.intersection(group))
             outside = len(voters.difference(group))
-            if inside < outside or (inside == outside and info.options.get("tie_breaker") not in group):
+            loses_tie = inside == outside and info.options.get("tie_breaker") not in group
+            if inside < outside or loses_tie:
                 yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence)
 
 

@@ -30,8 +30,9 @@ from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, unteste
 
 FOREVER_NS = 2**63
 
-OWNER_FIELDS, TOKEN_FIELDS = ("owner", "client"), ("token", "fence")
-"""Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests."""
+# Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests.
+OWNER_FIELDS = ("owner", "client")
+TOKEN_FIELDS = ("token", "fence")
 
 
 class MutualExclusion:
@@ -49,7 +50,9 @@ class MutualExclusion:
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
-        holder, held_until_ns = acquired[0], 0
+
+        holder = acquired[0]
+        held_until_ns = 0
         forgotten: CheckResult | None = None
         for call in acquired:
             if call.last.time < held_until_ns:
@@ -57,12 +60,11 @@ class MutualExclusion:
                 return violated(why, _grant_evidence(holder), _grant_evidence(call))
             end_ns = call.invoked.time + lease_ns  # The lease may have begun as early as the request.
             if release := releases.get(_owner(call)):
-                if forgotten is None and release.outcome == "fail" and release.last.time < end_ns:
-                    why = f"{_owner(call)} held the lock, but {release.last.node} refused its release: {release.error}."
-                    forgotten = violated(why, _grant_evidence(call))
+                forgotten = forgotten or _forgotten_holder(call, release, end_ns)
                 end_ns = min(end_ns, release.invoked.time)
             if end_ns > held_until_ns:
-                holder, held_until_ns = call, end_ns
+                holder = call
+                held_until_ns = end_ns
         return forgotten or passed("No two owners held the lock at the same time.", owners=len(acquired))
 
 
@@ -79,7 +81,8 @@ class FreeLockGranted:
         released_ns = {_owner(call): call.last.time for call in answered(recording, "release")}
         acquires = calls_of(recording, "acquire")
         holder: Call | None = None
-        busy_until_ns, refused = -1, 0
+        busy_until_ns = -1
+        refused = 0
         for call, following in zip_longest(acquires, acquires[1:]):
             if call.outcome != "fail":
                 holder = call
@@ -150,6 +153,14 @@ def _first_releases(recording: Recording) -> dict[str, Call]:
     return releases
 
 
+def _forgotten_holder(acquire: Call, release: Call, expiry_ns: int) -> CheckResult | None:
+    """Report a release that was refused although the lease cannot have expired yet."""
+    if release.outcome == "fail" and release.last.time < expiry_ns:
+        why = f"{_owner(acquire)} held the lock, but {release.last.node} refused its release: {release.error}."
+        return violated(why, _grant_evidence(acquire))
+    return None
+
+
 def _may_block_until_ns(acquire: Call, released_ns: dict[str, int]) -> int:
     """Return until when an acquire may be the reason for refusing another one."""
     match acquire.outcome:
@@ -164,7 +175,8 @@ def _may_block_until_ns(acquire: Call, released_ns: dict[str, int]) -> int:
 def _repeated_token(acquired: list[Call]) -> CheckResult | None:
     by_token: dict[int, Call] = {}
     for call in acquired:
-        if (first := by_token.setdefault(call.result["token"], call)) is not call:
+        first = by_token.setdefault(call.result["token"], call)
+        if first is not call:
             return _token_violation(first, call, "the same token as")
     return None
 
@@ -211,7 +223,8 @@ def _token_violation(earlier: Call, later: Call, how: str) -> CheckResult:
 
 def _acquired(recording: Recording) -> list[Call]:
     """Return the acquires that succeeded, in the order of their answers."""
-    return sorted((call for call in calls_of(recording, "acquire") if call.result), key=lambda call: call.last.time)
+    granted = [call for call in calls_of(recording, "acquire") if call.result]
+    return sorted(granted, key=lambda call: call.last.time)
 
 
 def _owner(call: Call) -> str:

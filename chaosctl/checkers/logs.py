@@ -94,11 +94,13 @@ class LeaderCompleteness:
 
 def _leader_without_entry(recording: Recording) -> CheckResult | None:
     """Find a leader whose log lacks an entry that was committed in an earlier term."""
+    # An entry is created in `commit.term`, and known to be committed in the term `commit.by`, which may be later.
     earliest: dict[tuple[int, int], EntryCommitted] = {}
     for commit in iter_events(recording, EntryCommitted):
         entry = (commit.index, commit.term)
         if entry not in earliest or commit.by < earliest[entry].by:
             earliest[entry] = commit
+
     for leader in events_of(recording, LeadsWith):
         for (index, term), commit in earliest.items():
             if commit.by < leader.term and leader.term_at(index) != term:

@@ -228,9 +228,11 @@ def _explain_loss(
     witness = add if add.outcome == "ok" else min(shown, key=lambda call: call.last.time)
     verb = "acknowledged" if witness is add else "returned"
     evidence = [operation_evidence(witness.last, f"{_reader(witness)} {verb} {what}")]
+
     node = _reader(read)
     final = operation_evidence(read.last, f"{node} returned its final read without {what}")
-    if (seen := first_seen.get(read.last.node)) is None:
+    seen = first_seen.get(read.last.node)
+    if seen is None:
         return f"{node} never returned {what}.", [*evidence, final]
     if seen is not witness.last:
         evidence.append(operation_evidence(seen, f"{node} returned {what}"))
@@ -260,7 +262,8 @@ def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[object]
         requested.setdefault(_key(call.invoked.value), call.invoked.time)
         if call.outcome != "fail":
             refused.discard(_key(call.invoked.value))
-    valid = _elements(initial)
+
+    valid = _elements(initial)  # Grows with each read, so that an element is examined only once.
     for read in sorted(reads, key=lambda read: read.last.time):
         elements = _elements(read.result)
         if len(elements) != len(read.result or ()):
@@ -297,7 +300,13 @@ def _staleness(known: dict[Hashable, int], reads: list[Call]) -> dict[str, int]:
         lacked_ns |= dict.fromkeys(expected - _elements(read.result), read.invoked.time)
     if not known:
         return {"stale": 0}
-    stable_ms = sorted((lacked_ns.get(element, since) - since) // 1_000_000 for element, since in known.items())
+
+    stable_ms = []
+    for element, known_ns in known.items():
+        last_lacked_ns = lacked_ns.get(element, known_ns)
+        stable_ms.append((last_lacked_ns - known_ns) // 1_000_000)
+    stable_ms.sort()
+
     counts = {"stale": len(lacked_ns)}
     for name, quantile in QUANTILES:
         rank = min(int(quantile * len(stable_ms)), len(stable_ms) - 1)
@@ -308,7 +317,9 @@ def _staleness(known: dict[Hashable, int], reads: list[Call]) -> dict[str, int]:
 def _elements(result: list[object] | None) -> set[Hashable]:
     """Return a read's elements as hash keys."""
     result = result or []  # Null is an empty set.
-    return set(result) if set(map(type, result)) <= PLAIN else set(map(_key, result))
+    if set(map(type, result)) <= PLAIN:  # The usual case needs no call of `_key` per element.
+        return set(result)
+    return set(map(_key, result))
 
 
 def _key(element: object) -> Hashable:

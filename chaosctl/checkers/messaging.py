@@ -46,12 +46,14 @@ class NothingLeft:
         left = [event for event in states if isinstance(event, MessageStored) and event.time <= settled_ns]
         dead = len(dead_letters(recording))
         counts = {"messages": len(states), "left": len(left), "dead_letters": dead}
+
         if excess := _excess_delivery(recording):
             why = (
                 f"{excess.node} delivered {excess.message} again after {excess.nth} attempts,"
                 " but should have made it a dead letter."
             )
             return violated(why, event_evidence(excess, f"redelivered {excess.message}"), **counts)
+
         if stuck := _ignored_dead_letter(recording):
             why = (
                 f"An operator made {stuck.node} deliver its dead letters again, but it did not deliver {stuck.message}."
@@ -93,13 +95,16 @@ class AcknowledgedMessages:
                 waits_for={message.consumer for message in lost},
                 **counts,
             )
+
         why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
         if any(message.is_kept for message in waiting):  # The broker did its part. The consumer may have refused.
             more_time = time_advice({"grace": 2 * max(recording.info.grace, recording.info.recovery)})
             return untested(f"{why} {REDELIVER if dead_letters(recording) else more_time}", **counts)
         # A queue that still moves is not stuck, so count from its last delivery.
-        since_ns = max(waiting[0].acknowledgement.time, *(message.consumed_ns or 0 for message in messages))
-        return overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
+        last_delivery_ns = max(message.consumed_ns or 0 for message in messages)
+        since_ns = max(waiting[0].acknowledgement.time, last_delivery_ns)
+        consumers = {message.consumer for message in waiting}
+        return overdue(why, since_ns=since_ns, waits_for=consumers, **counts)
 
 
 def _excess_delivery(recording: Recording) -> Redelivered | None:
@@ -117,8 +122,11 @@ def _ignored_dead_letter(recording: Recording) -> MessageEvent | None:
     for start in events_of(recording, Started):
         if start.time >= command_ns.get(start.node, NEVER):
             del command_ns[start.node]  # The node may have crashed before it could obey.
-    dead = (event for event in final_message_states(recording) if isinstance(event, DeadLettered))
-    return next((event for event in dead if event.time < command_ns.get(event.node, 0)), None)
+
+    for event in final_message_states(recording):
+        if isinstance(event, DeadLettered) and event.time < command_ns.get(event.node, 0):
+            return event
+    return None
 
 
 def _loss_evidence(message: AcknowledgedMessage) -> Evidence:

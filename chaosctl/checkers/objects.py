@@ -81,9 +81,7 @@ def models_of(objects: Objects, model: Model, info: RunInfo) -> dict[Any, Model]
     if not info.initial_by_key and info.initial is None:
         return dict.fromkeys(objects, model)
     if isinstance(model, MultiRegister):
-        parts = (part for calls in objects.values() for call in calls for part in call.invoked.value or ())
-        keys = {hashable(part[1]): info.initial_value(part[1]) for part in parts}
-        return dict.fromkeys(objects, model.starting_with(keys))
+        return dict.fromkeys(objects, model.starting_with(_initial_registers(objects, info)))
     initial = {key: info.initial_value(key) for key in objects}
     return {key: model if value is None else model.starting_with(value) for key, value in initial.items()}
 
@@ -135,7 +133,8 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
     Failed operations and unanswered reads constrain nothing, and are left out.
     """
     has_key = has_keys(calls, model)
-    reads, answers = model.reads, model.answers
+    reads = model.reads
+    answers = model.answers
     steps = []
     for number, (invoked, completed, _) in enumerate(calls):
         f = invoked.f
@@ -146,7 +145,9 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
         elif outcome == "fail" or f in reads:
             continue
         else:
-            value, returned = invoked.value, None
+            value = invoked.value
+            returned = None
+
         if has_key:
             value = value[1]
         if type(value) is not int:  # Saves a call for the most common type.
@@ -214,6 +215,21 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     return f"{completed}: {value_text(result)}" if has_result else completed
 
 
+def _registers_of(transaction: Call) -> list[Any]:
+    """Return the key of each [f, key, value] in a transaction."""
+    return [part[1] for part in transaction.invoked.value or ()]
+
+
+def _initial_registers(objects: Objects, info: RunInfo) -> dict[Hashable, object]:
+    """Return the initial value of every register that a transaction uses."""
+    initial: dict[Hashable, object] = {}
+    for transactions in objects.values():
+        for transaction in transactions:
+            for key in _registers_of(transaction):
+                initial[hashable(key)] = info.initial_value(key)
+    return initial
+
+
 def _without_key(value: Any, key: Hashable) -> Any:
     """Return the value of `[key, value]`, and anything else unchanged."""
     return value[1] if key is not None and is_pair(value) and hashable(value[0]) == key else value
@@ -278,15 +294,14 @@ def _by_transaction(calls: list[Call]) -> Objects:
             key = parent[key]
         return key
 
-    keys = [[hashable(part[1]) for part in call.invoked.value or ()] for call in calls]
-    for used in keys:
-        for key in used[1:]:
-            parent[find(key)] = find(used[0])
-    names: dict[Hashable, list[Hashable]] = defaultdict(list)
+    keys_by_call = [list(map(hashable, _registers_of(call))) for call in calls]
+    for keys in keys_by_call:
+        for key in keys:
+            parent[find(key)] = find(keys[0])
+
+    # Each group is named after its registers, such as "x, y".
+    members: dict[Hashable, list[str]] = defaultdict(list)
     for key in parent:
-        names[find(key)].append(key)
-    for used in keys:
-        if used:  # A register that shares no transaction is not in `parent` yet.
-            names.setdefault(find(used[0]), [used[0]])
-    labels = {root: ", ".join(sorted(map(str, members))) for root, members in names.items()}
-    return _grouped(calls, [labels[find(used[0])] if used else "nothing" for used in keys])
+        members[find(key)].append(str(key))
+    labels = {root: ", ".join(sorted(names)) for root, names in members.items()}
+    return _grouped(calls, [labels[find(keys[0])] if keys else "nothing" for keys in keys_by_call])

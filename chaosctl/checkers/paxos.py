@@ -117,7 +117,7 @@ class _Promise(NamedTuple):
         body = msgspec.json.decode(row.body)
         round_ = _Round(row.dest, body.get("slot", 0), as_ballot(body["ballot"]))
         if (accepted := body.get("accepted")) is None:
-            return cls(round_, row.process, None, None, row.id)
+            return cls(round_, row.process, ballot=None, value=None, message_id=row.id)
         return cls(round_, row.process, as_ballot(accepted["ballot"]), accepted["value"], row.id)
 
     def evidence(self) -> Evidence:
@@ -141,14 +141,16 @@ class _Proposal(NamedTuple):
         If an acceptor promised twice, the proposer may have used either answer.
         """
         matching = [promise for promise in self.promises if key_of(promise.value) == key_of(self.value)]
-        highest = max((promise.ballot for promise in matching if promise.ballot is not None), default=())
+        ballots = [promise.ballot for promise in matching if promise.ballot is not None]
+        highest = max(ballots, default=())  # The empty tuple is below every ballot.
         lower = [promise for promise in self.promises if promise.ballot is None or promise.ballot < highest]
         return len({promise.acceptor for promise in matching + lower}) >= quorum
 
     def violation(self, quorum: int) -> CheckResult:
         proposed = f"{self.round.proposer} proposed {value_text(self.value)}"
         ballot = ballot_text(self.round.ballot)
-        if (count := len({promise.acceptor for promise in self.promises})) < quorum:
+        count = len({promise.acceptor for promise in self.promises})
+        if count < quorum:
             why = f"{proposed} under {ballot} with {count} of {quorum} required promises."
         else:
             why = f"{proposed} with ballot {ballot}, but no quorum of promises allows it."

@@ -28,6 +28,7 @@ from chaosctl.history.event_types.runner import (
 )
 from chaosctl.history.events import events_of, last_event_ns
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import Unserved
 from chaosctl.verdict.advice import advice_on_failures, timeout_advice
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
@@ -57,8 +58,10 @@ class Progress:
             return untested("The recording is incomplete, so this check has no result.")
         if finding := _lost_server(recording) or _hung_restart(recording) or _outage(recording):
             return finding
+
         calls = calls_of(recording)
-        if any(call.error == "net-timeout" for call in calls) and (silence := silence_in_simulation(recording)):
+        has_timeouts = any(call.error == "net-timeout" for call in calls)
+        if has_timeouts and (silence := silence_in_simulation(recording)):
             return silence
         if not any(call.is_answered for call in calls):
             return untested(f"No node served any operation. {advice_on_failures(recording)}".strip())
@@ -120,17 +123,15 @@ def _outage(recording: Recording) -> CheckResult | None:
     if not (outages := events_of(recording, NotRecovered)):
         return None
     outage = outages[0]
-    gaps = sorted(outage.unserved, key=lambda gap: not gap.is_required)
-    worst = gaps[0]
+    unserved = sorted(outage.unserved, key=lambda operation: not operation.is_required)
+    worst = unserved[0]
     until_ns = outage.until_ns or outage.time
-    alike = [gap for gap in gaps if gap.kind == worst.kind and gap.is_required == worst.is_required]
-    nodes = ", ".join(gap.node for gap in alike)
-    operation = f"the final {worst.kind}" if worst.is_final else worst.kind
     waited_s = (until_ns - outage.since_ns) / 1e9
-    what = f"{nodes} did not serve {operation}{_step_text(recording, until_ns)}"
+    what = _unserved_text(unserved) + _step_text(recording, until_ns)
     why = f"{what}, although chaosctl waited {waited_s:.1f} s with no fault active."
     evidence = [
-        Evidence(f"{gap.kind} through {gap.node}: {gap.error[:MAX_ERROR_CHARS]}") for gap in gaps[:MAX_EVIDENCE_LINES]
+        Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
+        for operation in unserved[:MAX_EVIDENCE_LINES]
     ]
 
     if advice := _timeout_advice(recording) or _overload_advice(recording):
@@ -139,13 +140,29 @@ def _outage(recording: Recording) -> CheckResult | None:
         # Nothing shows that clients wait long enough even for a healthy system.
         return suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
 
-    why += f' If it needs longer, set recovery_timeout = "{max(1, round(4 * outage.timeout_ns / 1e9))}s".'
+    suggested_s = max(1, round(4 * outage.timeout_ns / 1e9))
+    why += f' If it needs longer, set recovery_timeout = "{suggested_s}s".'
     if not worst.is_required:
         return untested(why, *evidence)
     # The timeout is generous, so a busy machine may take half of it. A node that is still down is itself the finding,
     # unless it is one of chaosctl's own servers.
-    needs_ns, servers = outage.timeout_ns // 2, recording.info.server_nodes
-    return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=servers, needs_ns=needs_ns, until_ns=until_ns)
+    return overdue(
+        why,
+        *evidence,
+        since_ns=outage.since_ns,
+        waits_for=recording.info.server_nodes,
+        needs_ns=outage.timeout_ns // 2,
+        until_ns=until_ns,
+    )
+
+
+def _unserved_text(unserved: list[Unserved]) -> str:
+    """Describe the first operation, with all nodes that fail it alike: "n1, n2 did not serve write"."""
+    first = unserved[0]
+    alike = [other for other in unserved if other.kind == first.kind and other.is_required == first.is_required]
+    nodes = ", ".join(other.node for other in alike)
+    operation = f"the final {first.kind}" if first.is_final else first.kind
+    return f"{nodes} did not serve {operation}"
 
 
 def _step_text(recording: Recording, until_ns: int) -> str:

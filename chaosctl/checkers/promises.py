@@ -1,7 +1,7 @@
 """Checks of what a service promises about its reads (`expect.promise`): current, cached or eventually consistent.
 
 A *miss* is a read that finds no value, and a *hit* is one that finds a value. Suppose that one node has acknowledged a
-write of 1 and then a write of 2. A later read of that key is judged like this:
+write of 1 and then a write of 2 to the same key. A later read is judged like this:
 
     result     `cache-reads`    `eventual-reads`
     2          allowed          allowed
@@ -112,7 +112,8 @@ def _writes_by_key(recording: Recording) -> _Writes:
     for call in calls_of(recording):
         if call.invoked.f != "read" and call.outcome != "fail":
             key, value = call.invoked.value
-            writes[key][key_of(value[1] if call.invoked.f == "cas" else value)] = call
+            new_value = value[1] if call.invoked.f == "cas" else value  # A cas has [old, new].
+            writes[key][key_of(new_value)] = call
     return writes
 
 
@@ -126,14 +127,17 @@ def _final_read_violations(finals: list[Call], writes: _Writes) -> Iterator[Chec
         if other.result != read.result:
             yield _violation(read, f"{other.last.node} returned {value_text(other.result[1])} at the end")
         for written, write in writes[key].items():
-            is_newer = not winner or (winner.outcome == "ok" and _follows_on_one_node(write, winner))
-            if write.outcome == "ok" and is_newer:
+            if write.outcome == "ok" and _must_replace(write, winner):
                 yield _violation(read, f"{write.last.node} had acknowledged the newer value {written.decode()}")
                 break
 
 
-def _follows_on_one_node(later: Call, earlier: Call) -> bool:
-    return later.last.node == earlier.last.node and later.invoked.index > earlier.last.index
+def _must_replace(write: Call, winner: Call | None) -> bool:
+    """Return whether a write is certainly newer than `winner`, the write whose value a final read returned, if any."""
+    if winner is None:
+        return True
+    is_same_node = write.last.node == winner.last.node
+    return winner.outcome == "ok" and is_same_node and write.invoked.index > winner.last.index
 
 
 def _violation(read: Call, but: str) -> CheckResult:

@@ -107,7 +107,8 @@ class _Messages:
         missing = []
         for value, calls in self.sent.items():
             acknowledged = [call for call in calls if call.outcome == "ok"]
-            missing += acknowledged[len(self.received.get(value, ())) :]
+            times_received = len(self.received.get(value, ()))
+            missing += acknowledged[times_received:]
         return sorted(missing, key=lambda call: call.invoked.index)
 
     @property
@@ -133,7 +134,9 @@ class _Tally:
         for key, queue_calls in objects_of(calls, model).items():
             queue = _messages_of(queue_calls, keyed=keyed)
             self.queues.append(queue)
-            self.invented += _never_sent(queue, initial=set(hashable(recording.info.initial_value(key) or [])))
+            initial = hashable(recording.info.initial_value(key) or [])
+            self.invented += _never_sent(queue, initial=set(initial))
+
         self.duplicates = [dequeues for queue in self.queues for dequeues in _repeated(queue)]
         self.overtaken = [pair for queue in self.queues for pair in _out_of_order(queue)]
         self.lossy_queues = [queue for queue in self.queues if len(queue.lost) > queue.unanswered]
@@ -233,9 +236,12 @@ def _out_of_order(messages: _Messages) -> list[tuple[_Delivery, _Delivery]]:
         if len(calls) == 1 and calls[0].completed is not None and value in messages.received
     ]
     deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
+
     earliest = list(deliveries)  # earliest[i] is the first to be received among deliveries[i:].
     for i in reversed(range(len(earliest) - 1)):
         earliest[i] = min(earliest[i + 1], earliest[i], key=lambda delivery: delivery.dequeue.last.index)
+
+    # Of all messages sent after one was acknowledged, it is enough to look at the first to be received.
     sent = [delivery.enqueue.invoked.index for delivery in deliveries]
     overtaken = []
     for delivery in deliveries:

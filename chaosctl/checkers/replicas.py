@@ -63,8 +63,9 @@ class Convergence:
         differences = []
         for key, (first, *others) in by_key.items():
             read_key, value = first.result
-            if other := next((read for read in others if read.result[1] != value), None):
-                finding = _divergence(first, other)
+            differing = [read for read in others if read.result[1] != value]
+            if differing:
+                finding = _divergence(first, differing[0])
                 differences.append(missing_from_read(recording, first, updated_ns.get(key, 0), finding))
             elif is_register and any((key_of(read_key), sibling) not in written for sibling in values_of(value)):
                 why = f"No client wrote the value that all replicas have at the end: {_read_text(first)}."
@@ -72,7 +73,7 @@ class Convergence:
         if oldest := most_severe(differences):
             return oldest
 
-        compared = sum(len({read.invoked.node for read in reads}) > 1 for reads in by_key.values())
+        compared = sum(_count_nodes(reads) > 1 for reads in by_key.values())
         if not compared:
             return no_final_answer(recording, "No key has final reads from two nodes.")
         return passed("At the end, all replicas were equal.", keys=compared)
@@ -98,6 +99,7 @@ class NoLostUpdate:
             return too_few(recording, "No update was acknowledged.")
         if answered(recording, "write") and not was_emitted(recording, "replaced"):
             return not_applicable(recording, "The store does not report which values a write replaced.")
+
         losses = [*_lost_elements(recording, finals), *_lost_writes(recording), *_wrong_sums(recording, finals)]
         if not losses:
             return passed("Every acknowledged update was kept.", updates=updates)
@@ -127,12 +129,7 @@ class NoResurrection:
             key, elements = read.result
             for element in elements or ():
                 if removal := removals.get(key_of([key, element])):
-                    removed = f"{client_name(removal.invoked)} removed {value_text(element)} from key {value_text(key)}"
-                    finding = violated(
-                        f"{removed}, but {read.invoked.node} returned it.",
-                        operation_evidence(removal.last, "the removal was acknowledged"),
-                        operation_evidence(read.last, _read_summary(read)),
-                    )
+                    finding = _resurrection(removal, read, element)
                     return missing_from_read(recording, read, removal.last.time, finding)
         return passed("No removed element came back.", removals=len(removals))
 
@@ -176,9 +173,23 @@ class DiscardedForGood:
         return violation or passed("Nothing that a replica replaced or discarded came back.")
 
 
+def _count_nodes(reads: list[Call]) -> int:
+    return len({read.invoked.node for read in reads})
+
+
 def _divergence(*reads: Call) -> CheckResult:
     evidence = [operation_evidence(read.last, _read_text(read)) for read in reads]
     return violated(f"At the end, replicas differ: {', '.join(map(_read_text, reads))}.", *evidence)
+
+
+def _resurrection(removal: Call, read: Call, element: object) -> CheckResult:
+    key, _elements = read.result
+    removed = f"{client_name(removal.invoked)} removed {value_text(element)} from key {value_text(key)}"
+    return violated(
+        f"{removed}, but {read.invoked.node} returned it.",
+        operation_evidence(removal.last, "the removal was acknowledged"),
+        operation_evidence(read.last, _read_summary(read)),
+    )
 
 
 class _Loss(NamedTuple):
@@ -222,16 +233,27 @@ def _wrong_sums(recording: Recording, finals: list[Call]) -> Iterator[_Loss]:
     updated_ns = _last_updates_ns(calls_of(recording))
     for read in finals:
         key, value = read.result
-        low = high = 0
-        for call in increments:
-            counter, amount = call.invoked.value
-            if counter == key:
-                low += amount if call.outcome == "ok" else min(0, amount)
-                high += amount if call.outcome == "ok" else max(0, amount)
+        low, high = _sum_bounds(increments, key)
         if not low <= (value or 0) <= high:
             expected = low if low == high else f"between {low} and {high}"
             text = f"{_read_summary(read)}, but the acknowledged increments add up to {expected}"
             yield _Loss(read, updated_ns.get(key_of(key), 0), text)
+
+
+def _sum_bounds(increments: list[Call], key: object) -> tuple[int, int]:
+    """Return the lowest and the highest value of a counter. An indeterminate increment may count or not."""
+    low = high = 0
+    for call in increments:
+        counter, amount = call.invoked.value
+        if counter != key:
+            continue
+        if call.outcome == "ok":
+            low += amount
+            high += amount
+        else:
+            low += min(0, amount)
+            high += max(0, amount)
+    return low, high
 
 
 def _last_updates_ns(calls: list[Call]) -> dict[bytes, int]:

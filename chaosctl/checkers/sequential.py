@@ -66,6 +66,7 @@ class Sequential:
             return not_applicable(recording, f"chaosctl has no model for these operations: {names}.")
         if all(call.outcome != "ok" for call in calls):
             return no_answer(recording, "No operation succeeded.")
+
         objects = objects_of(calls, model)
         models = models_of(objects, model, recording.info)
         steps = {key: steps_of(operations, model) for key, operations in objects.items()}
@@ -93,6 +94,11 @@ def _search_all_objects(objects: Objects, models: dict[Hashable, Model], compare
     if is_sequential:
         why = f"One order that keeps the order of each process explains {count_text(compared, 'answer')}."
         return passed(why, answers=compared, operations=count)
+    return _no_valid_order(search, count)
+
+
+def _no_valid_order(search: "_Search", count: int) -> CheckResult:
+    """Report a failed search of `count` operations, with the operation at which each lane got stuck."""
     done = search.explained(search.furthest)
     evidence = [Evidence(f"the longest valid order has {done} of {count} operations")]
     for lane, position in zip(search.lanes, search.furthest, strict=True):
@@ -122,7 +128,7 @@ class _Search:
         self.transitions = Transitions(model)
         self.lanes = _lanes_of(objects, model, self.transitions)
         self.start = tuple(self.transitions.state(models[key].initial) for key in objects)
-        self.needed = [list(accumulate((operation.is_needed for operation in lane), initial=0)) for lane in self.lanes]
+        self.needed = [_count_needed(lane) for lane in self.lanes]
         """By lane and position, the number of successful operations before it."""
         self.furthest: Positions = (0,) * len(self.lanes)
         """The end of the longest valid order so far."""
@@ -165,11 +171,20 @@ class _Search:
         """Yield the configuration after each operation that can take effect, the latest invocation first."""
         heads = {i: lane[positions[i]] for i, lane in enumerate(self.lanes) if positions[i] < len(lane)}
         for i in sorted(heads, key=lambda i: heads[i].call.invoked.index, reverse=True):
-            if (state := self._state_after(heads[i], states)) != NO_STATE:
-                yield _with_item(positions, i, positions[i] + 1), _with_item(states, heads[i].object_index, state)
+            operation = heads[i]
+            state = self._state_after(operation, states)
+            if state != NO_STATE:
+                next_positions = _with_item(positions, i, positions[i] + 1)
+                next_states = _with_item(states, operation.object_index, state)
+                yield next_positions, next_states
 
     def _state_after(self, operation: _Operation, states: States) -> int:
         return self.transitions.move(states[operation.object_index], operation.kind)
+
+
+def _count_needed(lane: list[_Operation]) -> list[int]:
+    """Return how many operations are needed among the first 0, 1, 2, ... of a lane."""
+    return list(accumulate((operation.is_needed for operation in lane), initial=0))
 
 
 def _with_item(items: tuple[int, ...], index: int, item: int) -> tuple[int, ...]:
@@ -188,10 +203,12 @@ def _lanes_of(objects: Objects, model: Model, transitions: Transitions) -> list[
             call = calls[step.number]
             operation = _Operation(call, object_index, kind, step.f in model.reads, step.returned is not None)
             lanes.setdefault(call.invoked.process, []).append(operation)
+
     split: list[list[_Operation]] = []
     for lane in lanes.values():
         lane.sort(key=lambda operation: operation.call.invoked.index)
         last = lane.pop()
         split += [[operation] for operation in lane if not operation.is_needed]
-        split.append([*(operation for operation in lane if operation.is_needed), last])
+        needed = [operation for operation in lane if operation.is_needed]
+        split.append([*needed, last])
     return split

@@ -30,7 +30,8 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, passed, violated
 
-READS, WRITES = ("read", "get"), ("write", "put", "cas")
+READS = ("read", "get")
+WRITES = ("write", "put", "cas")
 
 
 class Version(NamedTuple):
@@ -47,6 +48,9 @@ class Version(NamedTuple):
 
 
 INITIAL = Version(None, 0)
+
+_Versions = dict[tuple[Hashable, Hashable], Version | None]
+"""The version of each written (key, value), or None if it was written more than once."""
 
 
 class Access(NamedTuple):
@@ -176,21 +180,28 @@ class _LowerBounds:
         return ()
 
 
-def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict[Version, tuple[Access, ...]]:
-    """Map each write to its session's latest earlier write (or read) of every key, followed by the write itself."""
-    before: dict[Version, tuple[Access, ...]] = {}
+class _Dependencies(NamedTuple):
+    """A write, and the accesses of its session that anyone who sees the write must see too."""
+
+    write: Access
+    predecessors: tuple[Access, ...]
+
+
+def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict[Version, _Dependencies]:
+    """Map each write to its session's latest earlier write of every key, or else to the latest earlier read."""
+    before: dict[Version, _Dependencies] = {}
     for session in sessions:
         latest: dict[Hashable, Access] = {}
         for access in session:
             if access.is_write:
-                before[access.versions[0]] = (*latest.values(), access)
+                before[access.versions[0]] = _Dependencies(access, tuple(latest.values()))
             if access.is_write is of_writes:
                 latest[access.key] = access
     return before
 
 
 def _seen_in_order(
-    sessions: list[list[Access]], before: dict[Version, tuple[Access, ...]], why: str
+    sessions: list[list[Access]], before: dict[Version, _Dependencies], why: str
 ) -> Iterator[CheckResult | None]:
     """Check that a session that has seen a write also sees its predecessors in `before`."""
     for session in sessions:
@@ -201,10 +212,16 @@ def _seen_in_order(
             if access.key in required.newest:
                 yield _violation(access, required.missed_by(access), why)
             for version in access.versions:
-                *others, write = before.get(version, (access,))
-                for earlier in others:
-                    for earlier_version in earlier.versions:
-                        required.add(earlier.key, earlier_version, (earlier.call, write.call, access.call))
+                if version in before:
+                    _require_predecessors(required, before[version], access)
+
+
+def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, read: Access) -> None:
+    """Raise a session's bounds, because `read` has seen the write with these dependencies."""
+    for earlier in dependencies.predecessors:
+        evidence = (earlier.call, dependencies.write.call, read.call)
+        for version in earlier.versions:
+            required.add(earlier.key, version, evidence)
 
 
 def _violation(read: Access, earlier: tuple[Call, ...], why: str) -> CheckResult | None:
@@ -228,23 +245,37 @@ def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]]
     for call in known:
         if call.outcome != "ok":
             continue
-        is_write = call.invoked.f in WRITES
-        key, value = _written(call, keyed=keyed) if is_write else _split(call.result, keyed=keyed)
-        shown = [value] if is_write else _values(value)
-        configured = recording.info.initial_value(key)
-        initial = model.initial if configured is None else hashable(configured)
-        observed = [versions.get((key, sibling), INITIAL if sibling == initial else None) for sibling in shown]
-        if None in observed:
+        if access := _access_of(call, versions, recording, model, keyed=keyed):
+            sessions.setdefault(call.invoked.process, []).append(access)
+        else:
             ambiguous += 1
-            continue
-        access = Access(call, key, is_write, tuple(version for version in observed if version is not None))
-        sessions.setdefault(call.invoked.process, []).append(access)
     return list(sessions.values()), ambiguous
 
 
-def _written_versions(calls: list[Call], *, keyed: bool) -> dict[tuple[Hashable, Hashable], Version | None]:
-    """Map each written (key, value) to its version, or to None if it was written more than once."""
-    versions: dict[tuple[Hashable, Hashable], Version | None] = {}
+def _access_of(call: Call, versions: _Versions, recording: Recording, model: Model, *, keyed: bool) -> Access | None:
+    """Return a successful call with the versions that it wrote or read. None if a value has no unique write."""
+    is_write = call.invoked.f in WRITES
+    if is_write:
+        key, value = _written(call, keyed=keyed)
+        siblings = [value]
+    else:
+        key, value = _split(call.result, keyed=keyed)
+        siblings = _values(value)
+
+    configured = recording.info.initial_value(key)
+    initial = model.initial if configured is None else hashable(configured)
+    observed = []
+    for sibling in siblings:
+        if_unwritten = INITIAL if sibling == initial else None
+        version = versions.get((key, sibling), if_unwritten)
+        if version is None:
+            return None
+        observed.append(version)
+    return Access(call, key, is_write, tuple(observed))
+
+
+def _written_versions(calls: list[Call], *, keyed: bool) -> _Versions:
+    versions: _Versions = {}
     for number, call in enumerate(calls):
         if call.invoked.f in WRITES and call.outcome != "fail":
             written = _written(call, keyed=keyed)

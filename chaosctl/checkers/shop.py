@@ -49,20 +49,14 @@ class OrdersKept:
         orders = answered(recording, "order")
         if not books:
             return no_final_answer(recording, "No storefront returned its final list of orders.")
+
         lost_everywhere = _unlisted(orders, books)
         for book in books:
             if lost := lost_everywhere or _unlisted(orders, [book]):
-                answer = lost[0].last
-                number = lost[0].result["number"]
-                finding = violated(
-                    f"{len(lost)} of {len(orders)} acknowledged orders are lost, first order {number}.",
-                    operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
-                    operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
-                    lost=len(lost),
-                )
+                finding = _lost_orders(lost, len(orders), book)
                 if lost_everywhere and not _failed_final_reads(recording):  # No storefront can pass it on any more.
                     return finding
-                return missing_from_read(recording, book, answer.time, finding)
+                return missing_from_read(recording, book, lost[0].last.time, finding)
         return passed("Every storefront lists all acknowledged orders.", orders=len(orders))
 
 
@@ -90,12 +84,9 @@ class SoldOnce:
 
     def judge(self, recording: Recording) -> CheckResult:
         sales = _sales(recording)
-        for verb, records in (("sold", sales), ("charged", _charges(recording))):
-            for number, times in Counter(record.order for record in records).most_common(1):
-                if times > 1:
-                    reads = (record.read for record in records if record.order == number)
-                    evidence = (operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads)
-                    return violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
+        charges = _charges(recording)
+        if violation := _repeated_order(sales, "sold") or _repeated_order(charges, "charged"):
+            return violation
         if not sales:
             return too_few(recording, "No item was sold.")
         return passed("No order was sold or charged twice.", sold=len(sales))
@@ -145,6 +136,8 @@ class SoftStateBounded:
                 why = f"{claim}, but this was not true at any time in the last {expiry_s:g} s."
                 lower = [event_evidence(level.event, "had fewer units") for level in levels if level.event.left < units]
                 finding = violated(why, operation_evidence(call.last, claim), *lower[:1], answers=len(answers))
+
+                # A busy machine delays events. The finding is certain only if it also holds in a wider interval.
                 margin_ns = lost_ns(recording, start_ns, end_ns)
                 if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
                     return finding
@@ -169,6 +162,18 @@ def _charges(recording: Recording) -> list[_Record]:
     return [_Record(read.last, order) for read in answered(recording, "charges", final=True) for order in read.result]
 
 
+def _repeated_order(records: list[_Record], verb: str) -> CheckResult | None:
+    """Report the order with the most sales or charges, if it has more than one."""
+    if not records:
+        return None
+    number, times = Counter(record.order for record in records).most_common(1)[0]
+    if times == 1:
+        return None
+    reads = [record.read for record in records if record.order == number]
+    evidence = [operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads]
+    return violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
+
+
 def _sales_evidence(sales: list[_Record], item: int | None) -> Iterator[Evidence]:
     reads = {sale.read.node: sale.read for sale in sales}
     for node, count in Counter(sale.read.node for sale in sales if sale.item == item).items():
@@ -185,8 +190,22 @@ def _unlisted(orders: list[Call], books: list[Call]) -> list[Call]:
     return [order for order in orders if (order.result["number"], order.result["item"]) not in listed]
 
 
+def _lost_orders(lost: list[Call], acknowledged: int, book: Call) -> CheckResult:
+    answer = lost[0].last
+    number = lost[0].result["number"]
+    return violated(
+        f"{len(lost)} of {acknowledged} acknowledged orders are lost, first order {number}.",
+        operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
+        operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
+        lost=len(lost),
+    )
+
+
 def _failed_final_reads(recording: Recording) -> list[Call]:
-    return [call for f in FINAL_READS for call in calls_of(recording, f) if call.invoked.final and call.outcome != "ok"]
+    failed = []
+    for f in FINAL_READS:
+        failed += [call for call in calls_of(recording, f) if call.invoked.final and call.outcome != "ok"]
+    return failed
 
 
 class _FinalState:

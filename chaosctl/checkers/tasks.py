@@ -116,7 +116,8 @@ class OneLeaderServes:
         tasks = list(_served_tasks(recording))
         submissions = Counter(call.invoked.value for call in calls_of(recording, "task"))
         by_answer = deque(sorted(tasks, key=lambda task: task.call.last.time))
-        highest: _ServedTask | None = None
+
+        highest: _ServedTask | None = None  # Has the highest epoch among the tasks answered before `task` was sent.
         for task in sorted(tasks, key=lambda task: task.call.invoked.time):
             while by_answer[0].call.last.time < task.call.invoked.time:
                 earlier = by_answer.popleft()
@@ -221,5 +222,7 @@ def _served_tasks(recording: Recording) -> Iterator[_ServedTask]:
     for event in events_of(recording, TaskFinished):
         finishes[str(event.task)].append(event)
     for call in answered(recording, "task"):
-        if earlier := [event for event in finishes[str(call.invoked.value)] if event.time <= call.last.time]:
+        completions = finishes[str(call.invoked.value)]
+        earlier = [event for event in completions if event.time <= call.last.time]
+        if earlier:
             yield _ServedTask(call, max(earlier, key=attrgetter("epoch")))

@@ -70,7 +70,8 @@ class SingleEffect:
     needs: ClassVar[tuple[str, ...]] = ("events:committed",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        total, undecided = 0, None
+        total = 0
+        undecided = None
         for branch in branches_of(recording):
             commits = branch.all(Committed)
             total += len(commits)
@@ -81,6 +82,7 @@ class SingleEffect:
                 undecided = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK}")
         if not total:
             return too_few(recording, "No transaction was committed.")
+
         for replay in replays_of(recording):  # A node may apply a transaction again without a second event.
             if replay.included is None and replay.is_certain:
                 return _unexplained_balances(replay)
@@ -138,11 +140,13 @@ class HeuristicsTold:
         reports = {(event.node, event.gid): event for event in events_of(recording, HeuristicMixed)}
         wrong = {key: event for key, event in decisions.items() if event.decision != _outcome(recording, event.gid)}
         counts = {"heuristic": len(decisions), "mixed": len(wrong), "told": len(reports)}
+
         for key, report in reports.items():
             if key not in wrong:
                 text = f"reported damage to {report.gid}"
                 why = f"{report.node} {text}, but its decision was right."
                 return after_disk_loss(recording, violated(why, event_evidence(report, text), **counts))
+
         for key, event in wrong.items():
             if key not in reports and event.time <= settled_by_ns(recording):
                 text = f"decided {event.decision} on {event.gid}"
@@ -157,8 +161,9 @@ class HeuristicsTold:
 def _mixed_outcome(transaction: Transaction) -> CheckResult | None:
     """Find a commit beside an abort or a final vote of no. An earlier no may be followed by a yes to a retry."""
     commits = transaction.all(Committed)
-    uncommitted = (branch.last for branch in transaction.branches.values() if not branch.all(Committed))
-    objections = [*transaction.all(Aborted), *(event for event in uncommitted if isinstance(event, VotedNo))]
+    last_steps = [branch.last for branch in transaction.branches.values() if not branch.all(Committed)]
+    final_no_votes = [event for event in last_steps if isinstance(event, VotedNo)]
+    objections = [*transaction.all(Aborted), *final_no_votes]
     if not commits or not objections:
         return None
     commit = commits[0]
@@ -196,7 +201,8 @@ def _missing_commit(recording: Recording, committed: list[Transaction]) -> Check
 def _partly_committed(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
     first = transaction.all(Committed)[0]
     branches = transaction.branches
-    evidence = [_step_evidence(first), *(_step_evidence(branches[node].last) for node in missing if node in branches)]
+    evidence = [_step_evidence(first)]
+    evidence += [_step_evidence(branches[node].last) for node in missing if node in branches]
     if silent := [node for node in missing if node not in branches]:
         evidence.append(Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}"))
     why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
@@ -219,7 +225,9 @@ def _unexplained_balances(replay: Replay) -> CheckResult:
 def _outcome(recording: Recording, gid: str) -> str:
     """Return the coordinator's decision. Without one, the transaction is presumed to abort."""
     transaction = transactions_of(recording).get(gid)
-    return "commit" if transaction and any(event.decision == "commit" for event in transaction.decisions) else "abort"
+    if transaction and any(event.decision == "commit" for event in transaction.decisions):
+        return "commit"
+    return "abort"
 
 
 def _step_evidence(event: TransactionEvent) -> Evidence:

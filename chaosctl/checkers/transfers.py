@@ -60,6 +60,7 @@ class EventualAtomicity:
         counts = {"transfers": len(transfers), "half": len(unfinished)}
         if not unfinished:
             return passed("Every transfer is complete or undone.", **counts)
+
         idle_since_ns = last_activity_ns(recording)
         oldest = min(unfinished, key=lambda transfer: idle_since_ns[transfer.gid])
         finding = overdue(
@@ -83,6 +84,7 @@ class AcksSettled:
         accepted: defaultdict[Legs, list[AcceptedTransfer]] = defaultdict(list)
         for event in by_gid.values():
             accepted[tuple(sorted(event.legs.items()))].append(event)
+
         groups = sorted(calls.keys() | accepted.keys())
         if finding := most_severe(_compare(recording, legs, calls[legs], accepted[legs]) for legs in groups):
             return finding
@@ -106,6 +108,7 @@ class ReconcilesExactly:
         missed = [event for key, event in injected.items() if key not in reported and event.time <= settled_ns]
         invented = [event for key, event in reported.items() if key not in real]
         counts = {"injected": len(injected), "found": len(reported), "missed": len(missed), "false": len(invented)}
+
         if repair := _second_repair(recording):
             evidence = event_evidence(repair, f"repaired {repair.subject}")
             return violated(f"{repair.subject} was repaired twice.", evidence, **counts)
@@ -118,6 +121,7 @@ class ReconcilesExactly:
             evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
             finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
             return after_disk_loss(recording, finding)
+
         if injected:
             return passed("Nodes reported every injected error, and no other.", **counts)
         if reported:
@@ -143,7 +147,9 @@ class _Transfer(NamedTuple):
             return True
         if any(commit.event.gid.startswith(f"{self.gid}/back") for commit in self.commits):
             return False  # A compensation must restore each account, not only the total.
-        return sum(net.values()) == 0 if requested is None else net == requested
+        if requested is None:
+            return sum(net.values()) == 0
+        return net == requested
 
 
 def _transfers(recording: Recording) -> list[_Transfer]:
