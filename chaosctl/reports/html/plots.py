@@ -32,7 +32,10 @@ NOT_SENT_Y, TOP_Y, BOTTOM_Y = 8, 26, 216
 """An operation that was not sent has no latency, so it gets a row above the axis."""
 
 MAX_POINTS_PER_RESULT = 3000
-MIN_WINDOWS, MAX_WINDOWS, OPERATIONS_PER_WINDOW = 10, 300, 3
+
+# Availability is measured in windows: equal parts of the run.
+MIN_WINDOWS, MAX_WINDOWS = 10, 300
+OPERATIONS_PER_WINDOW = 3
 
 
 @dataclass(frozen=True)
@@ -69,6 +72,13 @@ class Step:
     text: str
 
 
+class AvailabilityRow(NamedTuple):
+    """The availability of one node, or of the whole system, over time."""
+
+    label: str
+    steps: list[Step]
+
+
 def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
     """Return the workload's operations as points, on a logarithmic latency axis of whole decades."""
     calls = load_of(recording)
@@ -94,19 +104,28 @@ def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
     return LatencyPlot(groups, ticks, timeout_y)
 
 
-def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, list[Step]]]:
+def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
     """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
     calls = load_of(recording)
     used = {call.invoked.node for call in calls}
     nodes = [node for node in recording.info.nodes if node in used]
+
     # All rows have the same windows, each long enough to hold a few operations of every node.
-    wanted = max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW)
-    count = _window_count(scale.end_ns, wanted)
-    rows = [(printable(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
+    calls_per_node = len(calls) // max(1, len(nodes))
+    wanted = max(MIN_WINDOWS, calls_per_node // OPERATIONS_PER_WINDOW)
+    window_count = _window_count(scale.end_ns, wanted)
+
+    rows = []
+    for node in nodes:
+        windows = availability_windows(recording, window_count, node=node)
+        rows.append(AvailabilityRow(printable(node), _steps(windows, scale)))
+    if len(rows) == 1:  # A row for the whole system would repeat it.
+        return rows
     if len(rows) > MAX_LANES:
-        rows.sort(key=lambda row: _unavailable_area(row[1]), reverse=True)
-    whole = [("all nodes", _steps(availability_windows(recording, count), scale))] if len(rows) != 1 else []
-    return whole + rows[:MAX_LANES]
+        rows.sort(key=lambda row: _unavailable_area(row.steps), reverse=True)
+
+    windows = availability_windows(recording, window_count)
+    return [AvailabilityRow("all nodes", _steps(windows, scale)), *rows[:MAX_LANES]]
 
 
 class _Point(NamedTuple):
@@ -149,7 +168,8 @@ def _window_count(end_ns: int, wanted: int) -> int:
     """
     lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
     counts = (max(1, round(end_ns / length_ns)) for length_ns in lengths_ns)
-    return min((count for count in counts if count <= MAX_WINDOWS), key=lambda count: abs(count - wanted), default=1)
+    allowed = [count for count in counts if count <= MAX_WINDOWS]
+    return min(allowed, key=lambda count: abs(count - wanted), default=1)
 
 
 def _unavailable_area(steps: Sequence[Step]) -> float:
@@ -183,5 +203,6 @@ def _steps(windows: Sequence[Window], scale: Scale) -> list[Step]:
             joined = list(group)
             start_ns, end_ns = joined[0].start_ns, joined[-1].end_ns
             text = f"{amount(share, 'share')} from {time_text(start_ns)} to {time_text(end_ns)}"
-            steps.append(Step(scale.x(start_ns), round(scale.x(end_ns) - scale.x(start_ns), 2), share, text))
+            left, right = scale.x(start_ns), scale.x(end_ns)
+            steps.append(Step(left, round(right - left, 2), share, text))
     return steps

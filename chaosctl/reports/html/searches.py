@@ -1,6 +1,10 @@
 """The pages of a comparison, a sweep and an exploration, rendered from their JSON documents.
 
-A page is a list of parts: tables, pictures and overlays. Comparisons and sweeps link to the pages of single runs.
+A comparison runs several variants of an experiment, and has a column for each. A sweep runs one experiment with many
+seeds. An exploration tries faults at many places, which its document calls sites.
+
+A page is a header and a list of parts, which templates/search.html.j2 draws according to their `kind`: a `Table`, a
+`Picture` with bars or box plots, or an `Overlay` of curves. Comparisons and sweeps link to the pages of single runs.
 """
 
 import math
@@ -32,6 +36,11 @@ from chaosctl.text import printable, shell_argument
 
 MAX_ROWS = 300
 """Per table or picture. The JSON document has all rows."""
+
+MAX_LISTED_SEEDS = 10
+
+OVERLAY_HEIGHT = 200
+"""SVG units between an availability of 0 and of 100 %."""
 
 WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
 
@@ -267,7 +276,8 @@ def _differing_metrics(document: CompareDocument, metrics: Sequence[str], labels
 
 
 def _has_failed(column: ColumnSummary) -> bool:
-    return bool({"fail", "broken"} & column["verdicts"].keys() or column["died"])
+    verdicts = column["verdicts"]
+    return "fail" in verdicts or "broken" in verdicts or bool(column["died"])
 
 
 def _variant_label(column: ColumnSummary) -> str:
@@ -278,25 +288,35 @@ def _variant_label(column: ColumnSummary) -> str:
     return f"{label} (unknown)" if "unknown" in column["verdicts"] else label
 
 
-def _overlay(document: CompareDocument, first: RunLink | None) -> Overlay:
+def _overlay(document: CompareDocument, first_run: RunLink | None) -> Overlay:
     """Return the variants' availability over time, over the faults of the first variant's run."""
     columns = [column for column in document["columns"] if column["availability_over_time"]]
-    end_s = max((column["availability_over_time"][-1][0] for column in columns), default=1)
+    last_points = [column["availability_over_time"][-1] for column in columns]
+    end_s = max((time_s for time_s, _share in last_points), default=1)
     scale = Scale(0, round(end_s * 1e9))
 
-    def y(share: float) -> float:
-        return round(BOTTOM_Y - 200 * share, 1)
+    curves = [_curve(column, scale) for column in columns]
+    ticks = [(_availability_y(percent / 100), f"{percent} %") for percent in (0, 25, 50, 75, 100)]
+    faults = bands(first_run.phases, scale) if first_run else []
 
-    curves = []
-    for column in columns:
-        points = (f"{scale.x(round(time_s * 1e9))} {y(share)}" for time_s, share in column["availability_over_time"])
-        curves.append(Curve(_variant_label(column), "M" + "L".join(points), _has_failed(column)))
-    ticks = [(y(percent / 100), f"{percent} %") for percent in range(0, 101, 25)]
-    note, faults = "Each line is the mean of all seeds.", []
-    if first and (faults := bands(first.phases, scale)):
+    note = "Each line is the mean of all seeds."
+    if first_run and faults:
         kinds = ", ".join(dict.fromkeys(band.kind for band in faults))
-        note += f" Shaded: the faults of the first variant with {first.text} ({kinds})."
+        note += f" Shaded: the faults of the first variant with {first_run.text} ({kinds})."
     return Overlay("Availability over time", curves, scale, ticks, faults, note)
+
+
+def _curve(column: ColumnSummary, scale: Scale) -> Curve:
+    points = []
+    for time_s, share in column["availability_over_time"]:
+        x = scale.x(round(time_s * 1e9))
+        points.append(f"{x} {_availability_y(share)}")
+    path = "M" + "L".join(points)  # Move to the first point, and draw a line to each of the others.
+    return Curve(_variant_label(column), path, _has_failed(column))
+
+
+def _availability_y(share: float) -> float:
+    return round(BOTTOM_Y - OVERLAY_HEIGHT * share, 1)
 
 
 def _cells(rows: Iterable[compare_text.Row]) -> list[tuple[str, ...]]:
@@ -304,7 +324,9 @@ def _cells(rows: Iterable[compare_text.Row]) -> list[tuple[str, ...]]:
 
 
 def _differs(measured: ComparedMetric) -> bool:
-    return len({(value["min"], value["median"], value["max"]) for value in measured["values"] if value}) > 1
+    """Return whether at least two variants would get different box plots."""
+    boxes = {(value["min"], value["median"], value["max"]) for value in measured["values"] if value}
+    return len(boxes) > 1
 
 
 def _bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:
@@ -330,17 +352,30 @@ def _page(kind: str, header: _Header, parts: list[Picture | Table | Overlay], fa
 
 
 def _seeds(seeds: Sequence[int]) -> str:
-    return ", ".join(map(str, seeds[:10])) + (", ..." if len(seeds) > 10 else "")
+    listed = ", ".join(map(str, seeds[:MAX_LISTED_SEEDS]))
+    return f"{listed}, ..." if len(seeds) > MAX_LISTED_SEEDS else listed
 
 
 def _distribution(name: str, measured: Mapping[str, Any]) -> Spread:
-    quantiles = [measured[quantile] for quantile in ("min", "p5", "median", "p95", "max")]
+    """Return the box plot of one metric over the seeds of a sweep."""
     unit = measured["unit"]
-    low, text, high = (amount(measured[quantile], unit) for quantile in ("min", "median", "max"))
-    if low != high:
-        text += f" ({low} to {high})"
-    end = _axis_end(max(quantiles), unit)
-    return Spread(printable(sweep_text.label(name)), *_percentages(quantiles, end), text, _axis(end, unit))
+    text = amount(measured["median"], unit)
+    lowest = amount(measured["min"], unit)
+    highest = amount(measured["max"], unit)
+    if lowest != highest:
+        text += f" ({lowest} to {highest})"
+
+    axis_end = _axis_end(measured["max"], unit)
+    return Spread(
+        label=printable(sweep_text.label(name)),
+        low=_percent(measured["min"], axis_end),
+        inner_low=_percent(measured["p5"], axis_end),
+        middle=_percent(measured["median"], axis_end),
+        inner_high=_percent(measured["p95"], axis_end),
+        high=_percent(measured["max"], axis_end),
+        text=text,
+        axis=_axis_labels(axis_end, unit),
+    )
 
 
 def _axis_end(highest: float, unit: str) -> float:
@@ -351,33 +386,44 @@ def _axis_end(highest: float, unit: str) -> float:
     return next(step * decade for step in (1, 2, 4, 6, 8, 10) if step * decade >= highest)
 
 
-def _axis(end: float, unit: str) -> tuple[str, ...]:
+def _axis_labels(end: float, unit: str) -> tuple[str, ...]:
     return tuple(amount(value, unit) for value in (0, end / 2, end))
 
 
-def _box_plots(measured: ComparedMetric, heads: Sequence[str], note: str) -> Picture:
+def _box_plots(measured: ComparedMetric, labels: Sequence[str], note: str) -> Picture:
     """Return a box plot of one metric for each variant, all on the same axis."""
-    values = [value for value in measured["values"] if value is not None]
-    axis_end = _axis_end(max(value["max"] for value in values), measured["unit"])
-    slices = (SLICES.get(part, part) for part in measured["slice"])
-    title = printable(", ".join([measured["metric"], *slices, PHASES.get(measured["phase"], measured["phase"])]))
-    return Picture(title, list(_spreads(measured, heads, axis_end)), "spreads", note)
+    slices = [SLICES.get(part, part) for part in measured["slice"]]
+    phase = PHASES.get(measured["phase"], measured["phase"])
+    title = ", ".join([measured["metric"], *slices, phase])
+
+    highest = max(value["max"] for value in measured["values"] if value is not None)
+    spreads = _spreads(measured, labels, _axis_end(highest, measured["unit"]))
+    return Picture(printable(title), list(spreads), "spreads", note)
 
 
-def _spreads(measured: ComparedMetric, heads: Sequence[str], axis_end: float) -> Iterator[Spread]:
-    for head, value in zip(heads, measured["values"], strict=True):
-        if value is not None:
-            low, middle, high = value["min"], value["median"], value["max"]
-            rating, text = value.get("rating", ""), compare_text.cell(value, measured["unit"], value["seeds"]).value
-            yield Spread(
-                head,
-                *_percentages([low, low, middle, high, high], axis_end),
-                join_nonempty(", ", text, rating),
-                _axis(axis_end, measured["unit"]),
-                rating,
-            )
+def _spreads(measured: ComparedMetric, labels: Sequence[str], axis_end: float) -> Iterator[Spread]:
+    """Yield a box from minimum to maximum for each variant that has the metric."""
+    unit = measured["unit"]
+    for label, value in zip(labels, measured["values"], strict=True):
+        if value is None:
+            continue
+        low = _percent(value["min"], axis_end)
+        high = _percent(value["max"], axis_end)
+        cell = compare_text.cell(value, unit, value["seeds"])
+        rating = value.get("rating", "")
+        yield Spread(
+            label=label,
+            low=low,
+            inner_low=low,
+            middle=_percent(value["median"], axis_end),
+            inner_high=high,
+            high=high,
+            text=join_nonempty(", ", cell.value, rating),
+            axis=_axis_labels(axis_end, unit),
+            rating=rating,
+        )
 
 
-def _percentages(values: Sequence[float], axis_end: float) -> tuple[float, float, float, float, float]:
-    low, inner_low, middle, inner_high, high = (round(100 * max(0.0, value) / (axis_end or 1), 2) for value in values)
-    return low, inner_low, middle, inner_high, high
+def _percent(value: float, axis_end: float) -> float:
+    """Return the position of a value on an axis that starts at 0."""
+    return round(100 * max(0.0, value) / (axis_end or 1), 2)

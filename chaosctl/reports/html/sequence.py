@@ -63,6 +63,8 @@ def sequence_diagram(flow: RequestFlow) -> SequenceDiagram | None:
     hops = [row for row in rows if isinstance(row, Hop)]
     if not hops:
         return None
+
+    # Each service gets an equal part of the width, with its lifeline in the middle.
     services = dict.fromkeys(service for hop in hops for service in (hop.sender, hop.receiver))
     spacing = (RIGHT - LEFT) // len(services)
     xs = {service: LEFT + spacing * number + spacing // 2 for number, service in enumerate(services)}
@@ -78,12 +80,18 @@ def _arrow(hop: Hop, xs: Mapping[str, int]) -> Arrow:
     from_x, to_x = xs[hop.sender], xs[hop.receiver]
     gap = LOST_GAP if to_x > from_x else -LOST_GAP
     label = printable(hop.label, MAX_LABEL_CHARS)
+
+    # The label is centred on the arrow, unless it would then leave the diagram.
     half_label = CHAR_WIDTH * len(label) // 2
+    label_x = (from_x + to_x) // 2
+    label_x = max(label_x, LEFT + half_label)
+    label_x = min(label_x, RIGHT - half_label)
+
     return Arrow(
         hop=hop,
         from_x=from_x,
         to_x=to_x - gap if hop.is_lost else to_x,
-        label_x=min(max((from_x + to_x) // 2, LEFT + half_label), RIGHT - half_label),
+        label_x=label_x,
         label=label,
         time=time_text(hop.start_ns),
         mark=mark(hop, UNICODE),

@@ -24,7 +24,14 @@ LABEL_WIDTH, WIDTH = 110, 1000
 
 CHAR_WIDTH = 7
 
-MAX_LANES, MAX_TERMS, MAX_BANDS = 40, 1500, 1000
+RIGHT_MARGIN = 10
+AXIS_WIDTH = WIDTH - LABEL_WIDTH - RIGHT_MARGIN
+MAX_TICK_STEPS = 12
+
+# These bound the size of a page.
+MAX_LANES = 40
+MAX_TERMS = 1500
+MAX_BANDS = 1000
 
 DECISION_EVENTS = frozenset({"decided", "committed", "aborted", "ended"})
 """Events that are drawn as decisions."""
@@ -40,16 +47,19 @@ class Scale:
     def x(self, time_ns: int) -> float:
         """Return the x coordinate of a time, clamped to the range."""
         share = (time_ns - self.start_ns) / max(1, self.end_ns - self.start_ns)
-        return round(LABEL_WIDTH + max(0.0, min(1.0, share)) * (WIDTH - LABEL_WIDTH - 10), 2)
+        clamped = max(0.0, min(1.0, share))
+        return round(LABEL_WIDTH + clamped * AXIS_WIDTH, 2)
 
     def ticks(self) -> Iterator[tuple[float, str]]:
         """Yield (x, label) for about ten round times."""
-        span = max(1, self.end_ns - self.start_ns)
-        round_steps = (size * 10**power for power in range(18) for size in (1, 2, 5))
-        step = next(step for step in round_steps if span <= 12 * step)
-        first_ns = (self.start_ns + step - 1) // step * step
-        for time_ns in range(first_ns, self.end_ns + 1, step):
-            yield self.x(time_ns), f"{number(time_ns / 1e6)} ms" if step < 10**8 else f"{number(time_ns / 1e9)} s"
+        span_ns = max(1, self.end_ns - self.start_ns)
+        round_steps = (size * 10**power for power in range(18) for size in (1, 2, 5))  # 1, 2, 5, 10, 20, ...
+        step_ns = next(step for step in round_steps if span_ns <= MAX_TICK_STEPS * step)
+        unit, unit_ns = ("ms", 1e6) if step_ns < 10**8 else ("s", 1e9)
+
+        first_ns = (self.start_ns + step_ns - 1) // step_ns * step_ns  # Rounded up to a whole step.
+        for time_ns in range(first_ns, self.end_ns + 1, step_ns):
+            yield self.x(time_ns), f"{number(time_ns / unit_ns)} {unit}"
 
 
 @dataclass(frozen=True)
@@ -93,7 +103,11 @@ class Lanes:
     @property
     def kinds(self) -> set[str]:
         """Return the kinds of marks and paths that the picture shows."""
-        return {kind for lane in self.lanes for kind in (*(mark.kind for mark in lane.marks), *lane.paths)}
+        kinds: set[str] = set()
+        for lane in self.lanes:
+            kinds.update(mark.kind for mark in lane.marks)
+            kinds.update(lane.paths)
+        return kinds
 
 
 def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
@@ -173,4 +187,5 @@ def _band(fault: Occurrence, scale: Scale) -> Band:
 def _mark(scale: Scale, start_ns: int, end_ns: int, kind: str, text: str, label: str = "") -> Mark:
     left, right = scale.x(start_ns), scale.x(end_ns)
     width = round(max(1.5, right - left), 2)
-    return Mark(left, width, kind, printable(text), label if width > CHAR_WIDTH * (len(label) + 1) else "")
+    label_fits = width > CHAR_WIDTH * (len(label) + 1)
+    return Mark(left, width, kind, printable(text), label if label_fits else "")
