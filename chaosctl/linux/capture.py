@@ -1,6 +1,9 @@
 """A capture file for Wireshark, in which dropped packets have an interface of their own (the pcapng format).
 
 The filter `frame.interface_name == "dropped"` shows them. The comment of each says why.
+
+The file is a sequence of blocks: a section header, one block for each interface, and then one for each packet. A block
+can end with options, each a code and a value.
 """
 
 import struct
@@ -11,7 +14,8 @@ from chaosctl.masking import mask_bytes
 
 INTERFACES = ("delivered", "dropped")
 
-ETHERNET, NANOSECONDS = 1, 9
+ETHERNET = 1  # The link type.
+NANOSECONDS = 9  # The resolution of times, as a negative power of ten.
 END_OF_OPTIONS, COMMENT, IF_NAME, IF_TSRESOL = 0, 1, 2, 9  # Option codes.
 SECTION, INTERFACE, PACKET = 0x0A0D0D0A, 1, 6  # Block types.
 

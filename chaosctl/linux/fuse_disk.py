@@ -29,7 +29,8 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
     use_ns = True
 
     def __init__(self, disk: Path) -> None:
-        self._visible, self._synced = (str(disk / root) for root in ("seen", "synced"))
+        self._visible = str(disk / "seen")
+        self._synced = str(disk / "synced")
         self._unsynced: dict[str, list[tuple[int, int]]] = {}  # (offset, size) of each write, by path.
         self._o_sync_fds: set[int] = set()
         self._lock = threading.RLock()
@@ -99,7 +100,8 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
             for root in (self._visible, self._synced):
                 os.rename(root + old, root + new)
             self._unsynced.pop(new, None)
-            for path in [path for path in self._unsynced if path == old or path.startswith(f"{old}/")]:
+            moved = [path for path in self._unsynced if path == old or path.startswith(f"{old}/")]
+            for path in moved:
                 self._unsynced[new + path.removeprefix(old)] = self._unsynced.pop(path)
 
     def link(self, target: str, source: str) -> None:
@@ -120,11 +122,12 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
         os.chmod(self._visible + path, mode)
 
     def utimens(self, path: str, times: tuple[int, int] | None = None) -> None:
-        os.utime(self._visible + path, ns=times or (time.time_ns(),) * 2)
+        now_ns = time.time_ns()
+        os.utime(self._visible + path, ns=times or (now_ns, now_ns))
 
     def getattr(self, path: str, _fd: int | None = None) -> dict[str, int]:
         status = os.lstat(self._visible + path)
-        times = {f"st_{time}": getattr(status, f"st_{time}_ns") for time in ("atime", "mtime", "ctime")}
+        times = {"st_atime": status.st_atime_ns, "st_mtime": status.st_mtime_ns, "st_ctime": status.st_ctime_ns}
         return {name: getattr(status, name) for name in STAT_FIELDS} | times
 
     def readdir(self, path: str, _fd: int) -> list[str]:

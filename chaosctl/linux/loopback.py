@@ -34,7 +34,8 @@ class Loopback:
     """
 
     def __init__(self, pid: int | None = None, channel: socket.socket | None = None) -> None:
-        self._process, self._channel = Path("/proc", str(pid or "self")), channel
+        self._process = Path("/proc", str(pid or "self"))
+        self._channel = channel
         self._spare: dict[bytes, list[int]] = {}
         self.namespaces = [f"/proc/{pid}/ns/user", f"/proc/{pid}/ns/net"] if pid else []
 

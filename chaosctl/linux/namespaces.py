@@ -29,11 +29,13 @@ NETWORK, MASK = "198.18.{}.{}", "255.255.0.0"
 HARDWARE_ADDRESS = bytes.fromhex("02c4a05c0001")
 """All nodes share one MAC address, which makes ARP unnecessary."""
 
+# From netdevice(7), packet(7) and socket(7).
 SIOCSIFFLAGS, SIOCSIFADDR, SIOCSIFNETMASK = 0x8914, 0x8916, 0x891C
 IFF_UP, IFF_NOARP = 0x1, 0x80
 SOL_PACKET, PACKET_VNET_HDR, ETH_P_IP = 263, 15, 0x0800
 SO_SNDBUFFORCE, SO_RCVBUFFORCE = 32, 33
 
+# From netlink(7) and rtnetlink(7).
 RTM_NEWLINK, RTM_SETLINK = 16, 19
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_EXCL, NLM_F_CREATE = 0x1, 0x4, 0x200, 0x400
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_NET_NS_FD, IFLA_GSO_MAX_SEGS = 1, 3, 18, 28, 40
@@ -87,22 +89,8 @@ def make(addresses: Iterable[str]) -> list[NodeInterface]:
     The caller must be single-threaded, and ends up in a new namespace itself. Raises OSError if that is not permitted.
     """
     leave_network()
-    ours = os.open("/proc/self/ns/net", os.O_RDONLY)
-    interfaces = []
-    for number, address in enumerate(addresses):
-        call_libc("unshare", CLONE_NEWNET)
-        theirs = os.open("/proc/self/ns/net", os.O_RDONLY)
-        _create_veth_pair(DEVICE, f"node{number}", ours)
-        _configure("lo", IFF_UP)
-        _configure(DEVICE, IFF_UP | IFF_NOARP, address)
-        control = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)  # It stays in this namespace.
-        for setting, value in NODE_SYSCTLS.items():
-            with suppress(OSError):  # An older Linux, or a container that may not write there.
-                Path("/proc/sys/net/ipv4", setting).write_text(value)
-        call_libc("setns", ours, CLONE_NEWNET)
-        _configure(f"node{number}", IFF_UP | IFF_NOARP)
-        interfaces.append(NodeInterface(theirs, _packet_socket(f"node{number}"), control))
-    return interfaces
+    our_namespace = os.open("/proc/self/ns/net", os.O_RDONLY)
+    return [_create_node(address, f"node{number}", our_namespace) for number, address in enumerate(addresses)]
 
 
 def leave_network() -> None:
@@ -141,6 +129,33 @@ def call_libc(name: str, *arguments: object) -> None:
         raise OSError(number, os.strerror(number))
 
 
+def netlink_message(kind: int, flags: int, body: bytes) -> bytes:
+    """Return a message for the kernel: a struct nlmsghdr, then the body. See netlink(7)."""
+    length = NETLINK_HEADER_BYTES + len(body)
+    sequence_number = 1
+    sender_port = 0
+    return struct.pack("=IHHII", length, kind, flags, sequence_number, sender_port) + body
+
+
+def _create_node(address: str, our_device: str, our_namespace: int) -> NodeInterface:
+    """Create a node's namespace, and link it to `our_device` in ours."""
+    # Enter the new namespace, and set up the node's end of the link.
+    call_libc("unshare", CLONE_NEWNET)
+    namespace = os.open("/proc/self/ns/net", os.O_RDONLY)
+    _create_veth_pair(DEVICE, our_device, our_namespace)
+    _configure("lo", IFF_UP)
+    _configure(DEVICE, IFF_UP | IFF_NOARP, address)
+    control = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)  # It stays in this namespace.
+    for setting, value in NODE_SYSCTLS.items():
+        with suppress(OSError):  # An older Linux, or a container that may not write there.
+            Path("/proc/sys/net/ipv4", setting).write_text(value)
+
+    # Go back, and set up our end.
+    call_libc("setns", our_namespace, CLONE_NEWNET)
+    _configure(our_device, IFF_UP | IFF_NOARP)
+    return NodeInterface(namespace, _packet_socket(our_device), control)
+
+
 def _explain(error: OSError) -> str:
     """Return the likely cause of the error, with a remedy if one is known."""
     for name, (forbids, permits) in BLOCKING_SYSCTLS.items():
@@ -163,7 +178,8 @@ def _unshare_network() -> None:
 
 def _enter_user_namespace() -> None:
     """Enter a new user namespace, which grants all capabilities under the same user id."""
-    user, group = os.geteuid(), os.getegid()
+    user = os.geteuid()
+    group = os.getegid()
     call_libc("unshare", CLONE_NEWUSER)
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
         Path("/proc/self", name).write_text(text)
@@ -180,9 +196,7 @@ def _create_veth_pair(name: str, peer: str, namespace: int) -> None:
 
 def _netlink_request(kernel: socket.socket, kind: int, flags: int, attributes: bytes) -> None:
     """Make or change a device, and wait until that is done (rtnetlink(7))."""
-    body = ANY_DEVICE + attributes
-    header = struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 1, 0)
-    kernel.send(header + body)
+    kernel.send(netlink_message(kind, NLM_F_REQUEST | NLM_F_ACK | flags, ANY_DEVICE + attributes))
     number = -struct.unpack_from("=i", kernel.recv(4096), NETLINK_HEADER_BYTES)[0]  # The reply is a negated errno.
     if number:
         raise OSError(number, os.strerror(number))
@@ -193,6 +207,7 @@ def _name_attribute(device: str) -> bytes:
 
 
 def _attribute(kind: int, data: bytes) -> bytes:
+    """Return a netlink attribute: length, type and data, padded to a multiple of four bytes."""
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 

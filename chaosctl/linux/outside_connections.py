@@ -1,6 +1,8 @@
 """Finds the connections of nodes to servers that the TCP proxy does not know, such as this machine's own Redis.
 
 It reads the kernel's tables of sockets, so it sees only connections that are open at that moment.
+
+A socket is identified by its inode, from which `Owners` finds the node that has it open.
 """
 
 import socket
@@ -11,13 +13,13 @@ from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
 from chaosctl.linux.loopback import Loopback
-from chaosctl.linux.namespaces import NETLINK_HEADER_BYTES, NLM_F_REQUEST
+from chaosctl.linux.namespaces import NETLINK_HEADER_BYTES, NLM_F_REQUEST, netlink_message
 from chaosctl.linux.socket_owners import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY, Owners
 
 SYSTEM_SOCKETS = ("/dev/log", "/run/systemd/", "/run/dbus/", "/run/nscd/", "/var/run/nscd/", "/var/lib/sss/")
 """The C library uses these for logs and names. They hold no data of an application."""
 
-ESTABLISHED, LISTEN = 1, 10
+ESTABLISHED, LISTEN = 1, 10  # States of a socket.
 
 # From linux/netlink.h and linux/unix_diag.h.
 NLM_F_DUMP = 0x300
@@ -31,7 +33,9 @@ class OutsideConnections:
     """Watches a network. `known_ports` are those of the proxy, and those to which it forwards."""
 
     def __init__(self, loopback: Loopback, owners: Owners, known_ports: Set[int]) -> None:
-        self._loopback, self._owners, self._known_ports = loopback, owners, known_ports
+        self._loopback = loopback
+        self._owners = owners
+        self._known_ports = known_ports
         self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
         self._seen: set[_Connection] = set()
 
@@ -40,17 +44,31 @@ class OutsideConnections:
 
     def find_new(self) -> list[tuple[str, str]]:
         """Return the node and the server's address of each new connection that leaves its node. Blocks."""
-        before, self._seen = self._seen, self._connections()
-        new = self._seen - before
-        nodes = self._owners.nodes_with({inode for found in new for inode in (found.client, *found.servers)})
-        leaving = {
-            found: node
-            for found in new
-            if (node := nodes.get(found.client)) and node not in map(nodes.get, found.servers)
-        }
+        current = self._connections()
+        new = current - self._seen
+        self._seen = current
+
+        leaving = self._leaving(new)
+        if not leaving:
+            return []
         # A server's socket that was closed during the search seems to have no owner, so look again.
-        confirmed = self._connections() & leaving.keys() if leaving else ()
-        return [(leaving[found], found.address) for found in confirmed]
+        still_open = self._connections() & leaving.keys()
+        return [(leaving[connection], connection.address) for connection in still_open]
+
+    def _leaving(self, connections: Set["_Connection"]) -> dict["_Connection", str]:
+        """Return the connections from a node to a server outside that node, each with the client's node."""
+        inodes: set[int] = set()
+        for connection in connections:
+            inodes |= {connection.client, *connection.servers}
+        node_by_inode = self._owners.nodes_with(inodes)
+
+        leaving = {}
+        for connection in connections:
+            client_node = node_by_inode.get(connection.client)
+            server_nodes = {node_by_inode.get(inode) for inode in connection.servers}
+            if client_node and client_node not in server_nodes:
+                leaving[connection] = client_node
+        return leaving
 
     def _connections(self) -> set["_Connection"]:
         connections = set(self._tcp_connections())
@@ -59,6 +77,7 @@ class OutsideConnections:
         return connections
 
     def _tcp_connections(self) -> Iterator["_Connection"]:
+        """Yield the TCP connections to unknown ports, as seen from the client's end."""
         sockets = list(_tcp_sockets(self._loopback.tcp_table().decode()))
         listeners = [row for row in sockets if row.state == LISTEN]
         server_ports = self._known_ports | {row.local_port for row in listeners}
@@ -121,7 +140,9 @@ def _dump_unix_sockets(kernel: socket.socket) -> Iterator[bytes]:
     shown = UDIAG_SHOW_NAME | UDIAG_SHOW_PEER
     body = struct.pack("=B3xIIIII", socket.AF_UNIX, 1 << ESTABLISHED, 0, shown, NO_COOKIE, NO_COOKIE)
     flags = NLM_F_REQUEST | NLM_F_DUMP
-    kernel.send(struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(body), SOCK_DIAG_BY_FAMILY, flags, 1, 0) + body)
+    kernel.send(netlink_message(SOCK_DIAG_BY_FAMILY, flags, body))
+
+    # The answer comes in several datagrams, each with several messages.
     while answer := kernel.recv(1 << 16):
         while answer:
             length, kind = struct.unpack_from("=IH", answer)
@@ -132,6 +153,7 @@ def _dump_unix_sockets(kernel: socket.socket) -> Iterator[bytes]:
 
 
 def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each netlink attribute."""
     while data:
         length, kind = ATTRIBUTE_HEADER.unpack_from(data)
         yield kind, data[ATTRIBUTE_HEADER.size : length]

@@ -11,12 +11,7 @@ from pathlib import Path
 def signal_tree(root: int, number: int) -> None:
     """Signal a process and its descendants. All are stopped first, so that none can fork during the search."""
     if number != signal.SIGCONT:
-        _signal(root, signal.SIGSTOP)
-        stopped: set[int] = set()
-        while pids := set(descendants(root)) - stopped:
-            for pid in pids:
-                _signal(pid, signal.SIGSTOP)
-            stopped |= pids
+        _stop_tree(root)
     for pid in descendants(root):
         _signal(pid, number)
     _signal(root, number)
@@ -34,9 +29,12 @@ def descendants(root: int) -> list[int]:
 
 def is_waiting(root: int) -> bool:
     """Return whether no thread of a process or its descendants runs, wants to run, or waits for a disk."""
-    stats = (text for pid in (root, *descendants(root)) for text in _read_thread_files(pid, "stat"))
-    states = (text.rpartition(") ")[2][:1] for text in stats)  # "pid (name) state ...", see proc_pid_stat(5).
-    return not any(state in ("R", "D") for state in states)
+    for pid in (root, *descendants(root)):
+        for stat in _read_thread_files(pid, "stat"):
+            _name, _, fields = stat.rpartition(") ")  # "pid (name) state ...", see proc_pid_stat(5).
+            if fields.startswith(("R", "D")):
+                return False
+    return True
 
 
 def parent_of(pid: int) -> int:
@@ -45,6 +43,16 @@ def parent_of(pid: int) -> int:
         _name, _, fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")
         return int(fields.split()[1])
     return 0
+
+
+def _stop_tree(root: int) -> None:
+    """Stop a process and its descendants. They can fork until they are stopped, so search until none is new."""
+    _signal(root, signal.SIGSTOP)
+    stopped: set[int] = set()
+    while running := set(descendants(root)) - stopped:
+        for pid in running:
+            _signal(pid, signal.SIGSTOP)
+        stopped |= running
 
 
 def _children(pid: int) -> list[int]:

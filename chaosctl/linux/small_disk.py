@@ -16,7 +16,12 @@ from chaosctl.linux.namespaces import call_libc
 DISK_BYTES = 512 * 1024 * 1024
 """An upper bound. A tmpfs takes memory only for its content."""
 
-CLONE_NEWNS, MS_REMOUNT, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 32, 0x4000, 1 << 18, 2
+# Flags of unshare(2), mount(2) and umount2(2).
+CLONE_NEWNS = 0x20000
+MS_REMOUNT = 32
+MS_REC = 0x4000
+MS_PRIVATE = 1 << 18
+MNT_DETACH = 2
 
 
 def enter_namespace() -> str:

@@ -1,6 +1,7 @@
 """Identifies the node that opened a TCP connection, by finding the process that owns the socket.
 
-The source address does not help, because all nodes connect from 127.0.0.1.
+The source address does not help, because all nodes connect from 127.0.0.1. So the kernel is asked for the inode of the
+socket, and the nodes' processes are searched for a link "socket:[inode]" in /proc/pid/fd.
 """
 
 import os
@@ -10,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 
 from chaosctl.linux.loopback import Loopback
-from chaosctl.linux.namespaces import NETLINK_HEADER_BYTES, NLM_F_REQUEST
+from chaosctl.linux.namespaces import NLM_F_REQUEST, netlink_message
 from chaosctl.linux.process_tree import descendants, parent_of
 
 Address = tuple[str, int]
@@ -101,8 +102,7 @@ def _diag_request(client: Address, server: Address) -> bytes:
     ports = struct.pack("!HH", client_port, server_port)
     hosts = struct.pack("16s16s", socket.inet_aton(client_host), socket.inet_aton(server_host))
     body = selector + ports + hosts + struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
-    header = struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(body), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 1, 0)
-    return header + body
+    return netlink_message(SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, body)
 
 
 def _open_files(pid: int) -> Iterator[str]:

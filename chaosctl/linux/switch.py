@@ -21,7 +21,7 @@ from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux import namespaces
 from chaosctl.linux.capture import Capture
 from chaosctl.linux.resets import DEST_IP, VNET_HEADER_BYTES, connection_of, is_reset, is_syn, resets_for
-from chaosctl.network.network import OPAQUE, RESET, Effect, Message, Network
+from chaosctl.network.network import OPAQUE, RESET, Delivery, Effect, Message, Network
 from chaosctl.node.seeds import stream
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.linux.switch import main; main()"
@@ -99,7 +99,8 @@ class Switch:
 
     def __init__(self, setup: Setup, interfaces: dict[str, namespaces.NodeInterface], runner: Connection) -> None:
         self._network = Network(setup.network, {}, stream(setup.seed, "packets"))
-        self._interfaces, self._runner = interfaces, runner
+        self._interfaces = interfaces
+        self._runner = runner
         self._nodes = {inet_aton(address): node for node, address in setup.addresses.items()}
         self._queue: list[_QueuedPacket] = []  # A heap.
         self._serial = 0  # Numbers both effects and queued packets.
@@ -123,15 +124,21 @@ class Switch:
 
     def _run(self) -> None:
         sources = {interface.packets.fileno(): node for node, interface in self._interfaces.items()}
-        readable = [self._runner.fileno(), *sources]
+        descriptors = [self._runner.fileno(), *sources]
         while True:
-            wait_s = max(0, self._queue[0].due_ns - time.monotonic_ns()) / 1e9 if self._queue else None
-            for descriptor in select(readable, (), (), wait_s)[0]:
+            readable, _, _ = select(descriptors, (), (), self._seconds_until_due())
+            for descriptor in readable:
                 if descriptor in sources:
                     self._receive(sources[descriptor])
                 else:
                     self._handle_request()
             self._deliver_due()
+
+    def _seconds_until_due(self) -> float | None:
+        """Return the time until the next delivery, or None if no packet waits."""
+        if not self._queue:
+            return None
+        return max(0, self._queue[0].due_ns - time.monotonic_ns()) / 1e9
 
     def _handle_request(self) -> None:
         request: Request = self._runner.recv()
@@ -184,22 +191,32 @@ class Switch:
 
     def _route(self, message: Message, packet: bytes) -> None:
         """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
-        now_ns, link = time.monotonic_ns(), (message.process, message.dest)
+        now_ns = time.monotonic_ns()
         delivery = self._network.route(message, now_ns)
         if delivery.dropped:
             self._drop(packet, delivery.dropped)
         if delivery.dropped == RESET:
             self._reset(message, packet)
-        overtakes = bool(delivery.faults) and any(
-            effect.reorder and effect.occurrence in delivery.faults for effect in self._effects.values()
-        )
-        for due_ns in delivery.deliver_at:
-            if not overtakes:
-                due_ns = self._last_due_ns[link] = max(due_ns, self._last_due_ns.get(link, 0))  # noqa: PLW2901
+
+        is_reordered = self._is_reordered(delivery)
+        for arrival_ns in delivery.deliver_at:
+            due_ns = arrival_ns if is_reordered else self._schedule_in_order(message, arrival_ns)
             if due_ns <= now_ns:
                 self._send(message.dest, packet)
             else:
                 self._enqueue(message, packet, due_ns)
+
+    def _is_reordered(self, delivery: Delivery) -> bool:
+        if not delivery.faults:
+            return False
+        return any(effect.reorder and effect.occurrence in delivery.faults for effect in self._effects.values())
+
+    def _schedule_in_order(self, message: Message, arrival_ns: int) -> int:
+        """Put a packet behind the previous one of its link, and return when it is due."""
+        link = (message.process, message.dest)
+        due_ns = max(arrival_ns, self._last_due_ns.get(link, 0))
+        self._last_due_ns[link] = due_ns
+        return due_ns
 
     def _enqueue(self, message: Message, packet: bytes, due_ns: int) -> None:
         link = (message.process, message.dest)

@@ -3,6 +3,8 @@
 A `Link` has the latency, loss and duplication that the experiment configures. Active faults add `Effect`s on top. The
 network has no clock and carries no data: callers ask `route` when a message is sent, and `blocking_fault` when it
 arrives. A partition therefore also drops the messages that are in transit when it starts.
+
+An occurrence is one activation of a fault, identified by its number. An effect that drops everything is a cut.
 """
 
 from __future__ import annotations
@@ -42,10 +44,11 @@ class Network:
         self._random = random
         self._default_latency = sampler(model.latency)
         self._rule_latencies = [sampler(rule.latency) if rule.latency else None for rule in model.links]
-        self._links: dict[tuple[str, str, str], Link] = {}
-        self._ranks: dict[tuple[str, str], int] = {}
+
+        self._links: dict[tuple[str, str, str], Link] = {}  # By sender, receiver and message type.
+        self._rank_factors: dict[tuple[str, str], int] = {}  # By sender and receiver.
         self._effects: list[Effect] = []
-        self._cuts: list[Effect] = []
+        self._cuts: list[Effect] = []  # A subset of the effects.
         self._packets: PacketNetwork | None = None
         self.connected: set[str] = set()
         """The nodes that have received a connection through the TCP proxy."""
@@ -88,7 +91,8 @@ class Network:
         Its bytes then pass `route` like all others, so labels change nothing about latency or the faults of a link.
         """
         message = Message(labelled.id, labelled.source, labelled.dest, labelled.label, 0)
-        delay_ns, is_reset = 0, False
+        delay_ns = 0
+        is_reset = False
         for effect in self._effects:
             if not effect.is_aimed or not effect.selects(message):
                 continue
@@ -108,9 +112,9 @@ class Network:
         formula is multiplicative hashing to 20 bits (Knuth, The Art of Computer Programming, volume 3, section 6.4).
         """
         ends = (message.process, message.dest)
-        factor = self._ranks.get(ends)
+        factor = self._rank_factors.get(ends)
         if factor is None:
-            factor = self._ranks[ends] = self._random.getrandbits(64)
+            factor = self._rank_factors[ends] = self._random.getrandbits(64)
         hashed = (2 * due_ns + 1) * factor % 2**64
         top_20_bits = hashed >> 44
         return top_20_bits - 2**19
@@ -147,8 +151,10 @@ class Network:
 
     def add_effect(self, effect: Effect) -> None:
         """Apply an effect to messages from now on."""
-        if self._packets is not None and self._packets.add_effect(effect) and effect.is_packet_level:
-            return
+        if self._packets is not None:
+            affects_packets = self._packets.add_effect(effect)
+            if affects_packets and effect.is_packet_level:
+                return  # It spares the clients' requests. See `share`.
         self._effects.append(effect)
         if effect.cut:
             self._cuts.append(effect)
@@ -165,8 +171,9 @@ class Network:
         return [(message, self._release(message, effects, effect, now_ns)) for message, effects in effect.waiting]
 
     def _release(self, message: Message, effects: list[Effect], held_by: Effect, now_ns: int) -> Delivery:
-        effects = [effect for effect in effects if effect in self._effects and not effect.cut]
-        delivery = self._apply_effects(message, now_ns, effects + self._cutting(message))
+        """Route a held message through the `effects` that selected it and are still active, and the current cuts."""
+        remaining = [effect for effect in effects if effect in self._effects and not effect.cut]
+        delivery = self._apply_effects(message, now_ns, remaining + self._cutting(message))
         delivery.faults = (held_by.occurrence, *delivery.faults)
         return delivery
 
@@ -175,8 +182,11 @@ class Network:
         cutting = [effect for effect in effects if effect.cut]
         if cutting:
             return Delivery((), "cut", tuple(self._count_affected(effect) for effect in cutting))
-        if resetting := [effect for effect in effects if effect.reset and self._random.random() < effect.reset]:
+
+        resetting = [effect for effect in effects if effect.reset and self._random.random() < effect.reset]
+        if resetting:
             return Delivery((), RESET, tuple(self._count_affected(effect) for effect in resetting))
+
         holding = next((effect for effect in effects if effect.held), None)
         if holding is not None:
             holding.waiting.append((message, effects))
@@ -184,6 +194,7 @@ class Network:
         return self._adjust_times(message, now_ns, effects)
 
     def _adjust_times(self, message: Message, now_ns: int, effects: list[Effect]) -> Delivery:
+        """Pass the link's arrival times through each effect. Only those that change the times count as faults."""
         link = self._links[message.process, message.dest, message.type]
         times = deliveries(now_ns, link, self._random)
         faults = []
@@ -203,13 +214,15 @@ class Network:
         return [cut for cut in self._cuts if cut.concerns(message.process, message.dest, message.type)]
 
     def _count_affected(self, effect: Effect) -> int:
+        """Count one more message that the effect has affected, and return the number of its occurrence."""
         effect.touched += 1
         return effect.occurrence
 
     def _notify_if_spent(self, effect: Effect) -> None:
         if effect.on_spent is not None and effect.is_spent():
-            spent, effect.on_spent = effect.on_spent, None
-            spent()
+            callback = effect.on_spent
+            effect.on_spent = None
+            callback()
 
     def _build_link(self, process: str, dest: str, message_type: str) -> Link:
         """Combine the matching link rules. For each property, the last rule that sets it wins.
@@ -225,9 +238,13 @@ class Network:
                 continue
             if not self._rule_matches(rule, process, dest, message_type):
                 continue
-            link.latency = link.latency if latency is None else latency
-            link.loss = link.loss if rule.loss is None else rule.loss
-            link.duplicate = link.duplicate if rule.duplicate is None else rule.duplicate
+            if latency is not None:
+                link.latency = latency
+            if rule.loss is not None:
+                link.loss = rule.loss
+            if rule.duplicate is not None:
+                link.duplicate = rule.duplicate
+
         if isinstance(link.latency, Fixed) and not (link.loss or link.duplicate):
             link.fixed_ns = round(link.latency.seconds * 1e9)
         return link
