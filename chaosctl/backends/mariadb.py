@@ -1,5 +1,7 @@
 """The MariaDB dialect: two-phase commit with XA statements, through PyMySQL.
 
+A gid is the global id of a distributed transaction, which XA calls its XID. A connection's id is its thread id.
+
 A prepared transaction keeps its locks across disconnects and crashes (MariaDB manual, "XA Transactions", since 10.5).
 Other connections get XAER_NOTA for it until the one that prepared it has closed. The isolation level is READ COMMITTED,
 because higher levels protect a missing row with a gap lock, which is not exclusive.
@@ -34,9 +36,14 @@ SET_UP = (
 
 PROCESSES = "SELECT id FROM information_schema.processlist"
 
-LOCK_WAIT_TIMEOUT, DEADLOCK, ROLLED_BACK = 1205, 1213, (1402, 1613, 1614)
-UNKNOWN_XID, NO_DATABASE = 1397, 1049
+# MariaDB's error codes.
+NO_DATABASE = 1049
+LOCK_WAIT_TIMEOUT = 1205
+DEADLOCK = 1213
+UNKNOWN_XID = 1397  # XAER_NOTA.
+ROLLED_BACK = (1402, 1613, 1614)
 DISK_FULL = (1021, 1114)
+
 POLL_S = 0.005
 MAX_DETACH_S = 5.0
 """Timeout for the server to clean up a closed connection, which normally takes milliseconds."""
@@ -50,7 +57,8 @@ def _translate_errors(call: Callable[P, T]) -> Callable[P, T]:
         try:
             return call(*args, **kwargs)
         except pymysql.err.MySQLError as error:
-            code, text = error.args[0] if error.args else 0, str(error)
+            code = error.args[0] if error.args else 0
+            text = str(error)
             if code in (LOCK_WAIT_TIMEOUT, DEADLOCK, *ROLLED_BACK):
                 raise LockTimeout(text) from error
             if code in DISK_FULL:
@@ -178,17 +186,15 @@ class MariaDb:
 
     @_translate_errors
     def finish(self, session: Session, gid: str, *, commits: bool) -> bool:
+        """End a prepared transaction once its connection has released it. Return False if there is no such gid."""
         deadline = time.monotonic() + MAX_DETACH_S
         while True:
-            if self._prepared_by.get(gid) not in _threads_with_prepared(session):
-                try:
-                    session.run(f"XA {'COMMIT' if commits else 'ROLLBACK'} {_xid(session, gid)}")
+            is_released = self._prepared_by.get(gid) not in _threads_with_prepared(session)
+            if is_released:
+                if _try_to_finish(session, gid, commits=commits):
                     return True
-                except pymysql.err.MySQLError as error:
-                    if error.args[0] != UNKNOWN_XID:
-                        raise
-                    if gid not in self.in_doubt(session):
-                        return False
+                if gid not in self.in_doubt(session):
+                    return False
             if time.monotonic() > deadline:
                 raise ConnectionLost(f"the connection that prepared {gid} does not end")
             time.sleep(POLL_S)
@@ -203,7 +209,20 @@ class MariaDb:
         session.connection.ping(reconnect=False)
 
 
+def _try_to_finish(session: Session, gid: str, *, commits: bool) -> bool:
+    """Commit or roll back. Return False if the transaction does not exist, or another connection still holds it."""
+    verb = "COMMIT" if commits else "ROLLBACK"
+    try:
+        session.run(f"XA {verb} {_xid(session, gid)}")
+    except pymysql.err.MySQLError as error:
+        if error.args[0] != UNKNOWN_XID:
+            raise
+        return False
+    return True
+
+
 def _kill_other_connections(session: Session, deadline: float) -> None:
+    """End the connections that the node had before it crashed, which may still hold locks."""
     while others := session.run(f"{PROCESSES} WHERE db = 'chaosctl' AND id <> connection_id()"):
         for (thread_id,) in others:
             with suppress(pymysql.err.OperationalError):  # It has ended by itself.
@@ -215,7 +234,12 @@ def _kill_other_connections(session: Session, deadline: float) -> None:
 
 def _wait_until_detached(session: Session, deadline: float) -> None:
     """Wait until InnoDB ties no prepared transaction to a connection that has closed."""
-    while ending := _threads_with_prepared(session) - {int(thread_id) for (thread_id,) in session.run(PROCESSES)}:
+    while True:
+        holding = _threads_with_prepared(session)
+        connected = {int(thread_id) for (thread_id,) in session.run(PROCESSES)}
+        ending = holding - connected
+        if not ending:
+            return
         if time.monotonic() > deadline:
             raise ConnectionLost(f"InnoDB does not release the transactions of {len(ending)} connections that ended")
         time.sleep(POLL_S)
@@ -232,6 +256,6 @@ def _threads_with_prepared(session: Session) -> set[int]:
 
 
 def _xid(session: Session, gid: str) -> str:
-    """Quote a gid as gtrid and bqual, each at most 64 bytes. XA RECOVER joins them again."""
+    """Quote a gid as the two parts of an XID, each at most 64 bytes. XA RECOVER joins them again."""
     parts = [gid[:64], gid[64:]] if len(gid) > 64 else [gid]
     return ", ".join(session.connection.escape(part) for part in parts)

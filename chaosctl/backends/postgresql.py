@@ -2,6 +2,8 @@
 
 A prepared transaction is detached from its session, survives crashes and keeps its locks (PostgreSQL manual, "Two-Phase
 Transactions"). `lock_timeout` breaks distributed deadlocks, which no single server can detect.
+
+A gid is the global id of a distributed transaction, under which the server keeps it once it is prepared.
 """
 
 from collections.abc import Callable, Mapping
@@ -18,6 +20,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 CREATE_TABLE = "CREATE TABLE IF NOT EXISTS rows (key text PRIMARY KEY, value bytea)"
+LOCK_ROW = "SELECT value FROM rows WHERE key = %s FOR UPDATE"
 TERMINATE_OTHERS = """SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
 WHERE application_name = %s AND pid <> pg_backend_pid()"""
 
@@ -49,7 +52,8 @@ class PostgreSql:
     ties_prepared_to_connection: ClassVar[bool] = False
 
     def __init__(self, address: str, name: str) -> None:
-        self._address, self._name = address, name
+        self._address = address
+        self._name = name
 
     @_translate_errors
     def connect(self) -> psycopg.Connection:
@@ -76,15 +80,16 @@ class PostgreSql:
 
     @_translate_errors
     def begin(self, connection: psycopg.Connection, gid: str | None, lock_timeout: float) -> None:  # noqa: ARG002 - only `prepare` needs the gid.
-        connection.execute(f"BEGIN; SET LOCAL lock_timeout = {max(1, round(lock_timeout * 1000))}")
+        timeout_ms = max(1, round(lock_timeout * 1000))  # 0 would disable the timeout.
+        connection.execute(f"BEGIN; SET LOCAL lock_timeout = {timeout_ms}")
 
     @_translate_errors
     def get(self, connection: psycopg.Connection, key: str) -> bytes | None:
         """Lock and read a row. A missing key is locked by inserting a NULL placeholder."""
-        result = connection.execute("SELECT value FROM rows WHERE key = %s FOR UPDATE", (key,)).fetchone()
+        result = connection.execute(LOCK_ROW, (key,)).fetchone()
         if result is None:
             connection.execute("INSERT INTO rows VALUES (%s, NULL) ON CONFLICT DO NOTHING", (key,))
-            result = connection.execute("SELECT value FROM rows WHERE key = %s FOR UPDATE", (key,)).fetchone()
+            result = connection.execute(LOCK_ROW, (key,)).fetchone()
         return None if result is None or result[0] is None else bytes(result[0])
 
     @_translate_errors
@@ -119,8 +124,9 @@ class PostgreSql:
 
     @_translate_errors
     def finish(self, connection: psycopg.Connection, gid: str, *, commits: bool) -> bool:
+        verb = "COMMIT" if commits else "ROLLBACK"
         try:
-            connection.execute(f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {_quoted(connection, gid)}")
+            connection.execute(f"{verb} PREPARED {_quoted(connection, gid)}")
         except errors.UndefinedObject:
             return False
         return True

@@ -29,6 +29,9 @@ REDELIVER_MS = 500
 
 BATCH_SIZE = 16
 
+UNUSED_ID = b"0-1"
+"""No entry has this id, so deleting it does nothing."""
+
 
 class Change(NamedTuple):
     """Replaces the stream entries of one key. A `value` of None deletes the key."""
@@ -120,15 +123,21 @@ class RedisStreams:
         MULTI is sent by hand, because a pipeline would open a second connection.
         """
         commands: list[tuple[Any, ...]] = [("MULTI",)]
-        for stream, key, old_ids, value in changes:
-            # Always two commands, so that every second result is an id. No entry has the id 0-1.
-            commands.append(("XDEL", stream, *(old_ids or [b"0-1"])))
-            commands.append(("XADD", stream, "*", "key", key, "value", value) if value is not None else ("ECHO", ""))
+        for change in changes:
+            # Always two commands, so that every second result is an id.
+            old_ids = change.old_ids or [UNUSED_ID]
+            commands.append(("XDEL", change.stream, *old_ids))
+            if change.value is None:
+                commands.append(("ECHO", ""))
+            else:
+                commands.append(("XADD", change.stream, "*", "key", change.key, "value", change.value))
         commands.append(("EXEC",))
+
         with _translate_errors():
             client.connection.send_packed_command(client.connection.pack_commands(commands))
             answers = [client.connection.read_response() for _ in commands]
-        return list(answers[-1][1::2])
+        results = answers[-1]  # The answer to EXEC has the results of all commands.
+        return list(results[1::2])
 
 
 @contextmanager

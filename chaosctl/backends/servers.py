@@ -11,7 +11,9 @@ class ServerBackends(Backends):
     """Uses `settings.database` and `settings.broker`, and falls back to the node's own storage if one is empty."""
 
     def __init__(self, settings: Settings, broker_role: str | None) -> None:
-        self._database, self._broker, self._broker_role = settings.database, settings.broker, broker_role
+        self._database = settings.database
+        self._broker = settings.broker
+        self._broker_role = broker_role
         self._link = ServerLink()
 
     def store(self, node: Incarnation, role: str) -> BackendStore:

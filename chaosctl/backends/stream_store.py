@@ -2,6 +2,9 @@
 
 Each table, the part of a key before its first slash, is a stream, and each key is an entry. A sync writes all changes
 and durable events in one MULTI. After a broken connection the cache is reloaded, so the role loses what Redis has lost.
+
+A durable event must reach the runner only if the writes before it are stored. So it is held until the next sync, which
+stores it in the outbox table. Then it is sent, and a later sync deletes it (the transactional outbox pattern).
 """
 
 from collections import defaultdict
@@ -27,11 +30,13 @@ class StreamStore:
     """Implements `role.Store`. Reads and writes use a cache in memory until `sync`."""
 
     def __init__(self, folder: str, incarnation: Incarnation, role: str) -> None:
-        self._client, self._incarnation, self._role = RedisStreams(folder), incarnation, role
+        self._client = RedisStreams(folder)
+        self._incarnation = incarnation
+        self._role = role
         self._connection = self._connect()
-        self._entries: Entries = {}
-        self._memory: dict[str, bytes] = {}
-        self._dirty: dict[str, bytes | None] = {}
+        self._entries: Entries = {}  # What Redis has.
+        self._cache: dict[str, bytes] = {}  # What the role sees.
+        self._dirty: dict[str, bytes | None] = {}  # What the next sync writes. None deletes a key.
         self._sync_lock = trio.Lock()
         self.held: list[HeldEvent] = []
 
@@ -39,25 +44,23 @@ class StreamStore:
         """Wait for Redis, load its data, and send the events that a crash held back."""
         await self._read_all()
         pending = sorted(key for key in self._entries if key.startswith(f"{OUTBOX}/"))
-        lines = [(key.removeprefix(OUTBOX), self._memory[key]) for key in pending]
-        self._incarnation.events.send_held(lines)
-        await self._incarnation.store.sync()
-        self._dirty |= dict.fromkeys(pending)
+        events = [(key.removeprefix(OUTBOX), self._cache[key]) for key in pending]
+        await self._send_events(events)
 
     def put(self, key: str, value: object) -> None:
-        self._memory[key] = self._dirty[key] = encode(value)
+        self._cache[key] = self._dirty[key] = encode(value)
 
     def get(self, key: str, kind: Any, default: Any = None) -> Any:
-        value = self._memory.get(key)
+        value = self._cache.get(key)
         return default if value is None else value_decoder(kind)(value)
 
     def delete(self, key: str) -> None:
-        self._memory.pop(key, None)
+        self._cache.pop(key, None)
         self._dirty[key] = None
 
     def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
         decode = value_decoder(kind)
-        return {key: decode(value) for key, value in sorted(self._memory.items()) if key.startswith(prefix)}
+        return {key: decode(value) for key, value in sorted(self._cache.items()) if key.startswith(prefix)}
 
     async def sync(self, point: str = "sync") -> None:
         """Wait until Redis has acknowledged all earlier writes. Retries for as long as Redis is down."""
@@ -68,22 +71,33 @@ class StreamStore:
         await self._incarnation.points.reach(name.post)
 
     async def _write_all(self) -> None:
+        """Store the dirty keys and the held events together, and then send the events."""
+        # Take both before the first await: other handlers write while we wait for Redis.
         held, self.held = self.held, []
         changes, self._dirty = self._dirty, {}
         changes |= {OUTBOX + key: line for key, line in held}
-        is_done = False
+        if not changes:
+            return
+
+        is_written = False
         try:
-            while changes and not is_done:
-                is_done = await self._try_to_write(changes)
-            is_done = True
+            while not is_written:
+                is_written = await self._try_to_write(changes)
         finally:
-            if not is_done:  # Cancelled: the next sync writes it.
-                self.held, self._dirty = held + self.held, changes | self._dirty
+            if not is_written:  # Cancelled: the next sync writes it.
+                self.held = held + self.held
+                self._dirty = changes | self._dirty
                 self._replace_connection()
+
         if held:
-            self._incarnation.events.send_held(held)
-            await self._incarnation.store.sync()
-            self._dirty |= dict.fromkeys(OUTBOX + key for key, _ in held)
+            await self._send_events(held)
+
+    async def _send_events(self, events: list[HeldEvent]) -> None:
+        """Send events of the outbox to the runner, and let the next sync delete them."""
+        self._incarnation.events.send_held(events)
+        await self._incarnation.store.sync()
+        for key, _line in events:
+            self._dirty[OUTBOX + key] = None
 
     async def _try_to_write(self, changes: dict[str, bytes | None]) -> bool:
         """Return whether Redis acknowledged the changes. If not, reconnect and reload."""
@@ -96,10 +110,12 @@ class StreamStore:
         return True
 
     async def _write(self, changes: dict[str, bytes | None]) -> None:
-        rows = [
-            Change(self._stream(key), key, list(self._entries.get(key, ())), value) for key, value in changes.items()
-        ]
-        entry_ids = await self._connection.call(self._client.replace, rows)
+        replacements = []
+        for key, value in changes.items():
+            old_ids = list(self._entries.get(key, ()))
+            replacements.append(Change(self._stream(key), key, old_ids, value))
+
+        entry_ids = await self._connection.call(self._client.replace, replacements)
         for (key, value), entry_id in zip(changes.items(), entry_ids, strict=True):
             self._entries.pop(key, None)
             if value is not None:
@@ -119,16 +135,16 @@ class StreamStore:
         for entry_id, key, value in rows:
             entries[key][entry_id] = value
         self._entries = dict(entries)
-        self._memory = {key: list(versions.values())[-1] for key, versions in entries.items()}
+        self._cache = {key: list(versions.values())[-1] for key, versions in entries.items()}
 
     async def _reload(self, changes: dict[str, bytes | None]) -> None:
         """Load the cache again, and reapply the writes that Redis has not acknowledged."""
         await self._read_all()
         for key, value in (changes | self._dirty).items():
             if value is None:
-                self._memory.pop(key, None)
+                self._cache.pop(key, None)
             elif not key.startswith(OUTBOX):
-                self._memory[key] = value
+                self._cache[key] = value
 
     async def _reconnect(self) -> None:
         self._replace_connection()

@@ -24,7 +24,9 @@ class StreamBroker:
     """Implements role.MessageBroker for one role of one incarnation."""
 
     def __init__(self, folder: str, incarnation: Incarnation, role: str) -> None:
-        self._client, self._incarnation, self._role = RedisStreams(folder), incarnation, role
+        self._client = RedisStreams(folder)
+        self._incarnation = incarnation
+        self._role = role
         self._limiter = trio.CapacityLimiter(MAX_CONCURRENT_CALLS)
         self._idle: list[Connection] = []
 

@@ -46,14 +46,25 @@ class Galera(MariaDb):
 
     def start(self) -> list[list[str]]:
         """The first node creates the data and bootstraps the cluster. The others join it."""
-        folder, names = Path(self.node.folder, "mariadb"), self.node.names
+        folder = Path(self.node.folder, "mariadb")
         is_restart = folder.exists()
-        members = names if is_restart or self.node.name != names[0] else []  # Without members, it is a new cluster.
-        if members:
-            make_folder(folder, "mysql")
+        is_first = self.node.name == self.node.names[0]
+        if is_first and not is_restart:
+            peers = ""  # Without peers, Galera starts a new cluster.
+        else:
+            peers = ",".join(self.node.address(REPLICATION_PORT, name) for name in self.node.names)
+            make_folder(folder, "mysql")  # Then `MariaDb.start` creates no data: it comes from a peer.
+
         (command,) = super().start()
-        peers = ",".join(self.node.address(REPLICATION_PORT, name) for name in members)
-        command += [
+        command += self._cluster_arguments(peers)
+        if is_restart:
+            command.append(f"--wsrep-start-position={_recover_position(command)}")
+        return [command]
+
+    def _cluster_arguments(self, peers: str) -> list[str]:
+        """Return the arguments that turn on write-set replication (wsrep) with these addresses."""
+        host, _, _port = self.node.listen(REPLICATION_PORT).partition(":")
+        return [
             f"--innodb-flush-log-at-trx-commit={self.options.innodb_flush_log_at_trx_commit}",
             "--innodb-autoinc-lock-mode=2",
             "--binlog-format=ROW",
@@ -61,14 +72,11 @@ class Galera(MariaDb):
             "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
             "--wsrep-cluster-name=chaosctl",
             f"--wsrep-cluster-address=gcomm://{peers}",
-            f"--wsrep-node-address={self.node.listen(REPLICATION_PORT).partition(':')[0]}",
+            f"--wsrep-node-address={host}",
             f"--wsrep-node-name={self.node.name}",
             "--wsrep-sst-method=rsync",
             f"--wsrep-sync-wait={self.options.wsrep_sync_wait}",
         ]
-        if is_restart:
-            command.append(f"--wsrep-start-position={_recover_position(command)}")
-        return [command]
 
     def is_ready(self, client: "Connection[Any]") -> bool:
         """Return whether this node has all data and belongs to a majority."""

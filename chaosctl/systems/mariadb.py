@@ -73,9 +73,8 @@ class MariaDb(SqlSystem):
     def start(self) -> list[list[str]]:
         folder = Path(self.node.folder, "mariadb")
         if not folder.exists():
-            install_db(folder)
-            bootstrap = [find_program("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
-            make_data(folder, "mysql", bootstrap, "".join(f"{statement};\n" for statement in SET_UP))
+            _create_database(folder)
+
         host, _, port = self.node.listen(PORT).partition(":")
         arguments = [
             f"--bind-address={host}",
@@ -113,6 +112,13 @@ def folder_options(folder: Path) -> list[str]:
 def install_db(folder: Path, *arguments: str) -> None:
     """Create a data directory. It holds no user data yet, so commits are not synced."""
     defaults = "--skip-test-db --skip-name-resolve --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0"
-    make_data(
-        folder, "mysql", [find_program("mariadb-install-db"), *folder_options(folder), *arguments, *defaults.split()]
-    )
+    command = [find_program("mariadb-install-db"), *folder_options(folder), *arguments, *defaults.split()]
+    make_data(folder, "mysql", command)
+
+
+def _create_database(folder: Path) -> None:
+    """Create a data directory with the clients' user and tables."""
+    install_db(folder)
+    bootstrap = [find_program("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
+    script = "".join(f"{statement};\n" for statement in SET_UP)
+    make_data(folder, "mysql", bootstrap, script)

@@ -99,7 +99,8 @@ class _Client:
     def __init__(self, address: str, timeout: float) -> None:
         import nats  # noqa: PLC0415 - an optional dependency.
 
-        self._runner, self._timeout = asyncio.Runner(), timeout
+        self._runner = asyncio.Runner()
+        self._timeout = timeout
         self._connection: Connection = self.run(
             nats.connect(f"nats://{address}", allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore)
         )

@@ -80,9 +80,11 @@ class Member(NamedTuple):
             states = self._states()
             if self.name not in states:
                 continue  # It is not ready yet.
-            own, newest = states[self.name], max(state.timeline for state in states.values())
-            polls_behind = polls_behind + 1 if own.timeline < newest else 0
-            if polls_behind and (own.is_primary or polls_behind > MAX_POLLS_BEHIND):
+
+            own = states[self.name]
+            is_behind = any(state.timeline > own.timeline for state in states.values())
+            polls_behind = polls_behind + 1 if is_behind else 0
+            if is_behind and (own.is_primary or polls_behind > MAX_POLLS_BEHIND):
                 server = self._rebuild(server)
             elif self._should_promote(states):
                 subprocess.run([f"{self.programs}/pg_ctl", "promote", "-D", self.data], check=False)

@@ -54,7 +54,8 @@ class RedisSentinel(System):
         ]
 
     def _server_config(self) -> list[str]:
-        node, first = self.node, self.node.names[0]
+        node = self.node
+        first = self.node.names[0]
         lines = [
             *_listen_config(node, REDIS_PORT),
             f"dir {node.folder}",
@@ -141,7 +142,8 @@ class _Client:
     """Connections to a node's sentinel and to the primary that it names."""
 
     def __init__(self, sentinel: "Redis", connect: Callable[[str], "Redis"]) -> None:
-        self.sentinel, self._connect = sentinel, connect
+        self.sentinel = sentinel
+        self._connect = connect
         self._address = ""
         self._primary: Redis | None = None
 

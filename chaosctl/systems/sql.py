@@ -2,6 +2,11 @@
 
 List-append is the default workload: a list reveals the order of its writes, so the most anomalies can be detected (K.
 Kingsbury, P. Alvaro, "Elle", VLDB 2020).
+
+A transaction is a list of micro-operations `[f, key, value]`, where the function `f` is "r", "w" or "append":
+
+    request: [["append", 7, 2], ["r", 7, None]]
+    answer:  [["append", 7, 2], ["r", 7, [1, 2]]]
 """
 
 from collections.abc import Callable
@@ -40,7 +45,8 @@ class SqlSystem(System):
     def _micro_operation(self, cursor: Any, f: str, key: int, value: Any) -> list[Any]:
         """Run one read or write. A list is stored as `,1,2` and a register as `2`."""
         if f != "r":
-            cursor.execute(self.upserts[f], (key, f",{value}" if f == "append" else f"{value}"))
+            content = f",{value}" if f == "append" else f"{value}"
+            cursor.execute(self.upserts[f], (key, content))
             return [f, key, value]
         cursor.execute("SELECT content FROM objects WHERE name = %s", (key,))
         row = cursor.fetchone()

@@ -56,7 +56,8 @@ class ZooKeeper(System):
 
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
-        node, folder = self.node, Path(self.node.folder)
+        node = self.node
+        folder = Path(self.node.folder)
         host, port = node.listen(CLIENT_PORT).split(":")
         settings = {
             "dataDir": folder,
@@ -76,8 +77,11 @@ class ZooKeeper(System):
 
     def _member(self, name: str) -> str:
         """Return a server's address and its two ports. A server listens where its own line says."""
-        address = self.node.listen if name == self.node.name else lambda port: self.node.address(port, name)
-        return f"{address(PEER_PORT)}:{address(ELECTION_PORT).partition(':')[2]}"
+        _host, _, election_port = self._address(ELECTION_PORT, name).partition(":")
+        return f"{self._address(PEER_PORT, name)}:{election_port}"
+
+    def _address(self, port: int, name: str) -> str:
+        return self.node.listen(port) if name == self.node.name else self.node.address(port, name)
 
     def connect(self) -> Sessions:
         """Return the sessions of this node's clients. All threads share them, and they connect again by themselves."""
@@ -110,9 +114,10 @@ class ZooKeeper(System):
         if self.options.write_first:
             sessions.reads.set_async("/", b"").get(timeout=self.timeout)
         try:
-            return json.loads(sessions.reads.get_async(f"/{key}").get(timeout=self.timeout)[0])
+            data, _stat = sessions.reads.get_async(f"/{key}").get(timeout=self.timeout)
         except NoNodeError:
             return None
+        return json.loads(data)
 
     def write(self, sessions: Sessions, key: Any, value: Any) -> None:
         """Set a key, or create it."""
