@@ -139,7 +139,8 @@ class TcpProxy:
         """
         if not self._ports:
             return
-        owners, links = Owners(roots, self._loopback), _Links(network, clock, report, labeller)
+        links = _Links(network, clock, report, labeller)
+        owners = Owners(roots, self._loopback)
         self._resources.callback(owners.close)
         async with trio.open_nursery() as nursery:
             if len(self.namespaces) > 1:
@@ -151,7 +152,8 @@ class TcpProxy:
                 nursery.start_soon(self._watch_for_outside_connections, roots, labeller)
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
-                nursery.start_soon(partial(trio.serve_listeners, partial(self._serve, port, owners, links), [listener]))
+                handler = partial(self._serve, port, owners, links)
+                nursery.start_soon(trio.serve_listeners, handler, [listener])
 
     def _listen(self, port: "ProxyPort") -> Place:
         port.listener.bind((HOST, 0))
@@ -202,7 +204,12 @@ class TcpProxy:
         return [node or port.node]
 
     async def _watch_for_outside_connections(self, roots: Callable[[], Mapping[str, int]], labeller: Labeller) -> None:
-        known_ports = {number for port in self._ports for number in (port.upstream, port.listener.getsockname()[1])}
+        """Tell the labeller about connections of nodes to servers that are not part of the experiment."""
+        known_ports: set[int] = set()
+        for port in self._ports:
+            _host, proxy_port = port.listener.getsockname()
+            known_ports |= {port.upstream, proxy_port}
+
         with (
             closing(Owners(roots, self._loopback)) as owners,
             closing(OutsideConnections(self._loopback, owners, known_ports)) as connections,
@@ -311,7 +318,10 @@ class _Endpoint:
     async def send(self, segment: _Segment) -> None:
         """Send data or a half-close. If this side has gone, what it wrote before can still be received."""
         try:
-            await (self.stream.send_all(segment) if isinstance(segment, bytes) else self.stream.send_eof())
+            if isinstance(segment, bytes):
+                await self.stream.send_all(segment)
+            else:
+                await self.stream.send_eof()
         except trio.BrokenResourceError as error:
             self._mark_gone(error)
 
@@ -350,9 +360,15 @@ class _Pipe:
         *,
         from_client: bool,
     ) -> None:
-        self._labels, self._from_client = labels, from_client
-        self._links, self._network, self._clock = links, links.network, links.clock
-        self._sender, self._receiver = sender, receiver
+        self._links = links
+        self._network = links.network
+        self._clock = links.clock
+        self._sender = sender
+        self._receiver = receiver
+        self._labels = labels
+        self._from_client = from_client
+
+        # There are several routes only if it is unknown which node has connected.
         self._routes = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
         self._power_cuts = {node: links.network.power_cuts[node] for node in sender.nodes}
         self._enqueue, self._in_flight = trio.open_memory_channel[_InFlight](math.inf)
@@ -409,7 +425,8 @@ class _Pipe:
 
     def _split(self, data: bytes) -> list[_Part]:
         """Begin a new part at each message that a fault hits. It must not wait: such a fault may end at once."""
-        parts, part_start = [_Part(data)], 0
+        parts = [_Part(data)]
+        part_start = 0
         if self._labels is None:
             return parts
         for start, message in self._labels.read(data, from_client=self._from_client):
@@ -425,6 +442,7 @@ class _Pipe:
         return parts
 
     async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
+        """Transmit data in segments. The messages count as part of the last one."""
         while data:
             size = await self._take_turn()
             segment, data = data[:size], data[size:]

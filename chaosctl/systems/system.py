@@ -50,7 +50,8 @@ class Refused(Exception):
     def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False) -> None:
         super().__init__(text)
         self.code = ErrorCode.TEMPORARILY_UNAVAILABLE if code is None else code
-        self.is_broken, self.is_ambiguous = is_broken, code is None
+        self.is_broken = is_broken
+        self.is_ambiguous = code is None
 
 
 class Indeterminate(Exception):
@@ -178,10 +179,12 @@ class System:
         """Return the command that installs what is missing; empty if nothing is."""
         packages = [package for program, package in cls.programs.items() if not find_program(program)]
         drivers = [name for module, name in cls.drivers.items() if not _can_import(module)]
-        commands = {"apt-get install": packages, "pip install": drivers}
-        return " && ".join(
-            f"{command} {' '.join(dict.fromkeys(names))}" for command, names in commands.items() if names
-        )
+        commands = []
+        if packages:
+            commands.append("apt-get install " + " ".join(dict.fromkeys(packages)))
+        if drivers:
+            commands.append("pip install " + " ".join(dict.fromkeys(drivers)))
+        return " && ".join(commands)
 
     @classmethod
     def too_old_for(cls, options: Mapping[str, Any]) -> str:
