@@ -1,9 +1,12 @@
 """Histories with planted anomalies, as (anomaly, weakest level that forbids it, history).
 
 `txn_stores.parse_history` describes the notation.
+
+The names are those of Adya's thesis and of Elle. `chaosctl/checkers/isolation/anomalies.py` defines them.
 """
 
 PLANTED = [
+    # Lists: `+x1` appends 1 to x, and `x[1,2]` reads x.
     ("G0", "read-uncommitted", "0: +x1 +y1 | 1: +x2 +y2; 2: x[1,2] y[2,1]"),
     ("G1a", "read-committed", "0 fail: +x1; 1: x[1]"),
     ("G1b", "read-committed", "0: +x1 +x2 | 1: x[1]; 2: x[1,2]"),
@@ -30,6 +33,7 @@ PLANTED = [
     ("G-single-realtime", "strict-serializable", "0: +x1; 1: x[]"),
     ("G-nonadjacent-realtime", "strict-serializable", "0: +x1 | 2*: +y1 | 3*: y[1] x[]; 1: y[]"),
     ("G2-item-realtime", "strict-serializable", "0: +x1 | 2*: +y1 x[]; 1: y[]"),
+    # Registers: `x:=1` writes x, and `x=1` reads it.
     ("G0", "read-uncommitted", "0: x:=1 y=2 y:=1 | 1: x=1 x:=2 y:=2"),
     ("G1a", "read-committed", "0 fail: x:=1; 1: x=1"),
     ("G1b", "read-committed", "0: x:=1 x:=2 | 1: x=1"),

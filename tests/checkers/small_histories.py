@@ -1,4 +1,9 @@
-"""Random small histories for every model, and a brute-force checker as the reference."""
+"""Random small histories for every model, and a brute-force checker as the reference.
+
+A model is the sequential specification of a data type. A history is a list of steps: operations with the positions
+at which they were invoked and returned. Answers are drawn at random too, from so few values that many histories are
+linearizable by chance.
+"""
 
 from random import Random
 
@@ -17,56 +22,64 @@ from chaosctl.checkers.linearizable_models import (
 )
 from chaosctl.checkers.linearizable_plan import Step
 
+Drawn = tuple[str, object]
+"""The name of an operation, and its argument or answer."""
+
 TEXTS = ("", "x", "y", "xy", "yx", "xx")
 LISTS = ((), (1,), (2,), (1, 2), (2, 1))
 
 
-def _register(random: Random) -> tuple[str, object]:
+def _register(random: Random) -> Drawn:
     f = random.choice(("read", "read", "write", "write", "cas"))
-    return f, {
+    values = {
         "read": random.choice((None, 0, 1, 2)),
         "write": random.randrange(3),
         "cas": (random.randrange(3), random.randrange(3)),
-    }[f]
+    }
+    return f, values[f]
 
 
-def _unique(random: Random) -> tuple[str, object]:
-    f, seen = random.choice(("read", "read", "read", "write", "write", "cas")), random.choice((None, 1, 2, 3, 4))
+def _unique(random: Random) -> Drawn:
+    """Draw from more values and write less often, so that many histories write no value twice."""
+    f = random.choice(("read", "read", "read", "write", "write", "cas"))
+    seen = random.choice((None, 1, 2, 3, 4))
     written = random.randrange(1, 5)
-    return f, {"read": seen, "write": written, "cas": (seen, written)}[f]
+    values = {"read": seen, "write": written, "cas": (seen, written)}
+    return f, values[f]
 
 
-def _store(random: Random) -> tuple[str, object]:
+def _store(random: Random) -> Drawn:
     f = random.choice(("get", "get", "put", "append", "append"))
     return f, random.choice({"get": TEXTS, "put": ("", "x"), "append": ("x", "y")}[f])
 
 
-def _mutex(random: Random) -> tuple[str, object]:
+def _mutex(random: Random) -> Drawn:
     return random.choice(("acquire", "release")), None
 
 
-def _owned(random: Random) -> tuple[str, object]:
+def _owned(random: Random) -> Drawn:
     return random.choice(("acquire", "release")), (random.choice(("a", "b", None)), random.choice((None, 1, 2)))
 
 
-def _queue(random: Random) -> tuple[str, object]:
+def _queue(random: Random) -> Drawn:
     f = random.choice(("enqueue", "dequeue"))
     return f, random.choice((1, 2)) if f == "enqueue" else random.choice((None, 1, 2))
 
 
-def _set(random: Random) -> tuple[str, object]:
+def _set(random: Random) -> Drawn:
     f = random.choice(("add", "add", "remove", "read", "read"))
     return f, random.choice(LISTS) if f == "read" else random.choice((1, 2))
 
 
-def _log(random: Random) -> tuple[str, object]:
+def _log(random: Random) -> Drawn:
     f = random.choice(("append", "read"))
     return f, random.choice(LISTS) if f == "read" else random.choice((1, 2))
 
 
-def _txn(random: Random) -> tuple[str, object]:
-    parts = range(random.choice((1, 2)))
-    return "txn", tuple(random.choice((("r", "a", 1), ("r", "b", None), ("w", "a", 1), ("w", "b", 2))) for _ in parts)
+def _txn(random: Random) -> Drawn:
+    parts = (("r", "a", 1), ("r", "b", None), ("w", "a", 1), ("w", "b", 2))
+    length = random.choice((1, 2))
+    return "txn", tuple(random.choice(parts) for _ in range(length))
 
 
 GENERATORS = {
@@ -87,23 +100,33 @@ GENERATORS = {
 def history(name: str, random: Random, max_steps: int = 7) -> list[Step]:
     """Return random overlapping operations. A quarter of the updates are indeterminate."""
     model, draw = GENERATORS[name]
-    count = random.randint(2, max_steps)
-    ends: list[tuple[float, int, bool]] = []
-    for number in range(count):
-        begin = random.random() * count
-        ends += [(begin, number, False), (begin + random.expovariate(random.choice((0.3, 1, 3))), number, True)]
-    ends.sort()
-    positions = {(number, is_end): index for index, (_, number, is_end) in enumerate(ends)}
+    spans = _random_spans(random.randint(2, max_steps), random)
+
     steps = []
-    for number in range(count):
+    for number, (invoked, returned) in enumerate(spans):
         f, value = draw(random)
-        returned: int | None = positions[number, True]
-        if f not in model.reads and random.random() < 0.25:
-            returned = None
-            if f in model.answers:
-                value = model.without_answer(value)
-        steps.append(Step(number, f, value, positions[number, False], returned))
+        is_indeterminate = f not in model.reads and random.random() < 0.25
+        if is_indeterminate and f in model.answers:
+            value = model.without_answer(value)
+        steps.append(Step(number, f, value, invoked, None if is_indeterminate else returned))
     return sorted(steps, key=lambda step: step.invoked)
+
+
+def model_of(name: str) -> Model:
+    model, _draw = GENERATORS[name]
+    return model
+
+
+def _random_spans(count: int, random: Random) -> list[tuple[int, int]]:
+    """Return the positions (invoked, returned) of `count` operations. [(0, 2), (1, 3)] are two that overlap."""
+    spans = []
+    for _ in range(count):
+        begin = random.random() * count
+        length = random.expovariate(random.choice((0.3, 1, 3)))
+        spans.append((begin, begin + length))
+
+    times = sorted(time for span in spans for time in span)
+    return [(times.index(begin), times.index(end)) for begin, end in spans]
 
 
 def is_linearizable(steps: list[Step], model: Model) -> bool:

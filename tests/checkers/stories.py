@@ -11,6 +11,15 @@ Each clause is one event, written as `[@time] node event field=value ...`:
     n1+n2       as a value, a list
 
 Other values are JSON, or else plain text.
+
+Unless a test declares otherwise, a run has the nodes n1 to n3 and lasts 10 s. The last 2 s are the grace period, in
+which the system may recover. A final read (`final=True`) shows the state of a node after that.
+
+Operations of clients are added with `Story.call`. As in Jepsen, `f` is the name of an operation, and its outcome is
+"ok", "fail" (it had no effect) or "info" (indeterminate: it may have had an effect):
+
+    story = Story().call("write", 0, 10, value=1).call("read", 20, 30, result=1)
+    assert story.check("linearizable").valid == "pass"
 """
 
 import json
@@ -40,9 +49,11 @@ ROLES = {
         ("prepared", "voted_no", "committed", "aborted", "asked", "empty_rollback", "refused"), "resource-manager"
     ),
 }
+"""The role that emits each event."""
 
 
-def declare(nodes: int = 3, **others) -> RunInfo:
+def declare(nodes: int = 3, **overrides) -> RunInfo:
+    """Return the description of a run. `overrides` are fields of `RunInfo`."""
     names = tuple(f"n{i + 1}" for i in range(nodes))
     defaults = {
         "experiment": "told",
@@ -57,11 +68,11 @@ def declare(nodes: int = 3, **others) -> RunInfo:
         "stepped_down_event": None,
         "timeout": 1.0,
         "grace": 2.0,
-        "recovery": others.get("grace", 2.0),
+        "recovery": overrides.get("grace", 2.0),
         "load_end_ns": GRACE_START_MS * MS,
         "end_ns": END_MS * MS,
     }
-    return RunInfo(**(defaults | others))
+    return RunInfo(**(defaults | overrides))
 
 
 class Story:

@@ -1,4 +1,10 @@
-"""Checks of a replicated account."""
+"""Checks of a replicated account.
+
+Each deposit or withdrawal is a numbered entry. A statement is a node's final list of entries, each as [number,
+signed amount]. The place of an entry is its position in that list, from 1.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
@@ -71,16 +77,23 @@ def test_loss_evidence_names_the_nodes():
     ]
 
 
-TWO = "@10 n1 accepted ballot=1 value=2; n2 accepted ballot=1 value=2"
+TWO_COPIES = "@10 n1 accepted ballot=1 value=2; n2 accepted ballot=1 value=2"
+"""n1 and n2 hold the entries up to place 2."""
+
 COPIED = [
-    (3, TWO, "majority", "pass"),
-    (4, TWO, "majority", "pass"),  # With the tie-breaker, half of the nodes are enough.
-    (5, TWO, "majority", "fail"),
-    (5, f"{TWO}; n3 accepted ballot=1 value=2", "majority", "pass"),
-    (5, f"{TWO}; n3 accepted ballot=1 value=1", "majority", "fail"),  # It has only the entry before.
-    (5, f"{TWO}; n3 accepted ballot=2 value=2", "majority", "fail"),  # That may be another entry.
-    (5, f"{TWO}; @200 n3 accepted ballot=1 value=2", "majority", "fail"),  # Replicated after the acknowledgement.
-    (5, TWO, "none", "pass"),  # Each node may work alone.
+    (3, TWO_COPIES, "majority", "pass"),
+    (4, TWO_COPIES, "majority", "pass"),  # With the tie-breaker, half of the nodes are enough.
+    (5, TWO_COPIES, "majority", "fail"),
+    (5, f"{TWO_COPIES}; n3 accepted ballot=1 value=2", "majority", "pass"),
+    (5, f"{TWO_COPIES}; n3 accepted ballot=1 value=1", "majority", "fail"),  # It has only the entry before.
+    (5, f"{TWO_COPIES}; n3 accepted ballot=2 value=2", "majority", "fail"),  # That may be another entry.
+    (
+        5,
+        f"{TWO_COPIES}; @200 n3 accepted ballot=1 value=2",
+        "majority",
+        "fail",
+    ),  # Replicated after the acknowledgement.
+    (5, TWO_COPIES, "none", "pass"),  # Each node may work alone.
 ]
 
 

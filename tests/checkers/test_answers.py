@@ -1,4 +1,8 @@
-"""Verdicts for nodes that give no answer or a malformed one."""
+"""Verdicts for nodes that give no answer or a malformed one.
+
+`Requests` adds the messages between clients and n2 to a `Story`. `stories.py` explains `Story` and the notation of
+events.
+"""
 
 import pytest
 

@@ -1,4 +1,10 @@
-"""Audits during a run must fit the commits of their node."""
+"""Audits during a run must fit the commits of their node.
+
+An audit reads all balances of one node. The transactions g and h declare their `effects`, a change for each
+balance, when they prepare. Every account opens with 100, and g usually commits at 100 ms.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
@@ -29,7 +35,7 @@ def verdict_on(events, balances, begin_ms, end_ms, **options):
         (MOVES, {"a0": 95, "a2": 105}, (50, 60), "fail"),  # g is visible before its commit.
         (MOVES, {"a0": 65, "a2": 105}, (150, 160), "fail"),  # h is visible, but never commits.
         (MOVES, {"a0": 100, "a2": 100}, (150, 160), "fail"),  # g is committed, but invisible.
-        (MOVES, {"a0": 95}, (150, 160), "fail"),  # A2 is missing.
+        (MOVES, {"a0": 95}, (150, 160), "fail"),  # a2 is missing.
         (ORDER, {"sold/i0": 1, "revenue/i0": 7}, (90, 110), "pass"),
         (ORDER, {"sold/i0": 1, "revenue/i0": 0}, (90, 110), "fail"),  # A sale without its revenue.
         (f"{MOVES}; n2 committed gid=h", {"a0": 70, "a2": 100}, (90, 110), "pass"),  # One of two concurrent commits.

@@ -1,4 +1,7 @@
-"""Replicas must converge."""
+"""Replicas must converge.
+
+`Story`, in `stories.py`, builds the recordings.
+"""
 
 import pytest
 

@@ -1,4 +1,8 @@
-"""The `echo` check compares each answer with its own request."""
+"""The `echo` check compares each answer with its own request.
+
+`answers` maps each payload that a client sent to the one that came back. `Story`, in `stories.py`, builds the
+recordings.
+"""
 
 import pytest
 

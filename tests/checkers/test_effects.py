@@ -1,4 +1,11 @@
-"""The check `effects` and the final wait: duplicates fail at once, and late is not lost."""
+"""The check `effects` and the final wait: duplicates fail at once, and late is not lost.
+
+An effect is a trace that a request leaves in an application, such as a row with its ID. Here an order must be paid,
+and then either shipped or refunded. It may be paid and refunded at most once.
+
+In the final wait, the runner reads the effects and the amount of pending work again and again. The `ending` says
+why it stopped: see `Ending` in `chaosctl/history/effects.py`. Times in the tables are in seconds.
+"""
 
 import msgspec
 import pytest
@@ -19,12 +26,14 @@ def recording(listed, ending="idle", pending=0, *, answers="", error=""):
     """Clients sent a and b with success, and c without an answer.
 
     `listed` has the IDs found for each effect, as "paid/shipped/refunded". Each character is one ID.
+    So "ab/a/" says that a and b were paid, and a was shipped. If the application chooses the IDs, `answers` has
+    those that it returned for a and b. `pending` is the length of its queue, or None if that is not measured.
     """
     story = Story().call("order", 5, 6, "info:net-timeout", value="c")
     for key, result in zip("ab", answers or "ab", strict=True):
         story.call("order", 1, 2, value=key, result=result)
     contract = Contract(EFFECTS, ["paid", "refunded"], SAGA, has_id_in_answer=bool(answers))
-    effects = dict(zip(EFFECTS, map(list, listed.split("/")), strict=True))
+    effects = {effect: list(ids) for effect, ids in zip(EFFECTS, listed.split("/"), strict=True)}
     reading = Reading(effects, {} if pending is None else {"queue": pending}, error)
     final = msgspec.to_builtins(FinalReading({"order": contract}, reading, ending, 20 * SECOND, 25 * SECOND))
     result = story.recording()
@@ -98,10 +107,14 @@ def test_lost_writes_excludes_late_and_unacknowledged_effects():
     ],
 )
 def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplete, deadline, expected):
+    """`pending` gives the length of the queue at each second. `expected` is when and why the wait ends."""
     wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=deadline * SECOND)
-    readings = (Reading(pending={"queue": pending(now)} if pending else {}) for now in range(200))
-    endings = ((now, wait.ending(reading, incomplete, now * SECOND)) for now, reading in enumerate(readings))
-    assert next((now, ending) for now, ending in endings if ending) == expected
+    for now in range(200):
+        reading = Reading(pending={"queue": pending(now)} if pending else {})
+        ending = wait.ending(reading, incomplete, now * SECOND)
+        if ending:
+            break
+    assert (now, ending) == expected
 
 
 @pytest.mark.parametrize(("incomplete", "stall", "overtime"), [(1, 1, 3), (1, 100, 30), (0, 1, 0)])

@@ -1,4 +1,8 @@
-"""Checks of elections and leaders."""
+"""Checks of elections and leaders.
+
+`stories.py` explains `Story` and the notation of events. In short: `n1/1` is n1 after a restart, `!n1` is the
+runner's report about n1, and `@100` is a time in ms. A run has three nodes, so two are a quorum.
+"""
 
 import pytest
 
@@ -160,7 +164,8 @@ def _leader_queries(answers: str) -> Story:
     story = Story()
     for answer in answers.split(", "):
         span, leading = answer.split()
-        (begin, end), (leader, term) = span.split("-"), leading.split("/")
+        begin, end = span.split("-")
+        leader, term = leading.split("/")
         story.call("who-leads", float(begin), float(end), result={"leader": leader, "term": int(term)})
     return story
 
@@ -211,6 +216,7 @@ def test_members_agree_on_a_running_leader(events, verdict):
     ],
 )
 def test_minority_does_not_serve(query, groups, options, verdict):
+    """A query is (start in ms, end in ms, node). The partition lasts from 1000 to 2000 ms."""
     begin, end, node = query
     story = Story(nodes=3, options=options).fault(1000, 2000, groups=groups).call("who-leads", begin, end, node=node)
     assert story.check("minority-silent").valid == verdict

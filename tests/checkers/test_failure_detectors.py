@@ -1,4 +1,10 @@
-"""Completeness and accuracy of failure detectors."""
+"""Completeness and accuracy of failure detectors.
+
+A detector is complete if it suspects every crashed node, and eventually accurate if in the end it trusts every
+running one (Chandra and Toueg, 1996).
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 import pytest
 
@@ -41,10 +47,10 @@ SEEN_BY_N3 = ((CRASH_MS + 200, "n3", "suspected"), (RESTART_MS + 100, "n3", "tru
 )
 def test_crashed_node_is_suspected(verdict, events):
     """While n2 is down, n1 must suspect it within the grace period, counted from the crash or from its own restart."""
-    crash = (
-        [(CRASH_MS, "n2", "killed"), (RESTART_MS, "n2", "started"), (RESTART_MS + 50, "n2", "ready")] if events else []
-    )
-    run = monitored_run(*sorted([*events, *crash, *(SEEN_BY_N3 if events else ())]))
+    if events:  # The row without events is a run without a crash.
+        crash = [(CRASH_MS, "n2", "killed"), (RESTART_MS, "n2", "started"), (RESTART_MS + 50, "n2", "ready")]
+        events = sorted([*events, *crash, *SEEN_BY_N3])
+    run = monitored_run(*events)
     assert load("strong-completeness").judge(run.recording).valid == verdict
 
 

@@ -1,6 +1,10 @@
 """Compares the linearizability search with brute force, and shows that this catches a bug in each pruning rule.
 
 `CHAOSCTL_FUZZ=20000 pytest tests/checkers/test_fuzz.py` generates that many histories of every model.
+
+`small_histories.py` has the generators and the brute force. Registers have two shortcuts that avoid the search:
+zones and impossible reads, both explained in `linearizable_registers.py`. A mutant is a copy of a module in which
+one rule is broken by replacing a piece of its source.
 """
 
 import os
@@ -17,7 +21,7 @@ from chaosctl.checkers.linearizable_plan import Step
 from chaosctl.checkers.linearizable_registers import find_impossible_read, find_zone_conflict
 from chaosctl.checkers.linearizable_search import decide, search, search_plan
 from chaosctl.checkers.linearizable_shrink import linearization_of, prefix, shortest_invalid_prefix, shrink
-from tests.checkers.small_histories import GENERATORS, describe, history, is_linearizable
+from tests.checkers.small_histories import GENERATORS, describe, history, is_linearizable, model_of
 
 HISTORIES = int(os.environ.get("CHAOSCTL_FUZZ", "2000"))
 MAX_HISTORIES_PER_MUTANT = 20_000
@@ -27,7 +31,8 @@ BUDGET = 100_000
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", GENERATORS)
 def test_the_search_finds_what_brute_force_finds(name):
-    model, random = GENERATORS[name][0], Random(f"search {name}")
+    model = model_of(name)
+    random = Random(f"search {name}")
     for _ in range(HISTORIES):
         steps = history(name, random)
         assert search(steps, model, BUDGET).is_linearizable is is_linearizable(steps, model), describe(steps)
@@ -35,7 +40,8 @@ def test_the_search_finds_what_brute_force_finds(name):
 
 @pytest.mark.thorough
 def test_zones_agree_with_brute_force():
-    random, decided = Random("zones"), 0
+    random = Random("zones")
+    decided = 0
     while decided < HISTORIES:
         steps = history("unique-register", random)
         involved = find_zone_conflict(steps, None)
@@ -46,7 +52,8 @@ def test_zones_agree_with_brute_force():
 
 @pytest.mark.thorough
 def test_an_impossible_read_is_always_a_violation():
-    random, found = Random("values"), 0
+    random = Random("values")
+    found = 0
     while found < HISTORIES:
         steps = history("register", random)
         if (step := find_impossible_read(steps, None)) is not None:
@@ -57,7 +64,8 @@ def test_an_impossible_read_is_always_a_violation():
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", GENERATORS)
 def test_an_order_that_is_shown_explains_every_answer(name):
-    model, random = GENERATORS[name][0], Random(f"order {name}")
+    model = model_of(name)
+    random = Random(f"order {name}")
     for _ in range(HISTORIES):
         steps = history(name, random)
         if search(steps, model, BUDGET).is_linearizable:
@@ -67,7 +75,8 @@ def test_an_order_that_is_shown_explains_every_answer(name):
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", GENERATORS)
 def test_the_shortest_invalid_prefix_is_minimal(name):
-    model, random = GENERATORS[name][0], Random(f"shortest_invalid_prefix {name}")
+    model = model_of(name)
+    random = Random(f"shortest_invalid_prefix {name}")
     for _ in range(HISTORIES // 3):
         steps = history(name, random)
         found = decide(steps, model, BUDGET)
@@ -83,25 +92,31 @@ def test_the_shortest_invalid_prefix_is_minimal(name):
 
 
 def _assert_explains(order: list[tuple[int, object]], steps: list[Step], model: Model) -> None:
+    """Assert that `order`, pairs of (step number, state after it), is a linearization of `steps`."""
     by_number = {step.number: step for step in steps}
     numbers = [number for number, _state in order]
     assert len(set(numbers)) == len(numbers), describe(steps)
     assert {step.number for step in steps if step.returned is not None} <= set(numbers), describe(steps)
-    state, latest = model.initial, -1
-    for number, left in order:
+    state = model.initial
+    latest = -1
+    for number, state_after in order:
         step = by_number[number]
         state = model.apply(state, step.f, step.value)
         assert state is not IMPOSSIBLE, describe(steps)
-        assert state == left, describe(steps)
+        assert state == state_after, describe(steps)
         assert step.returned is None or step.returned > latest, describe(steps)  # It ended after all before it began.
         latest = max(latest, step.invoked)
 
 
 PLAN, SEARCH, ZONES, VALUES = "plan", "search", "zones", "values"
-MODULES = {PLAN: linearizable_plan, SEARCH: linearizable_search} | dict.fromkeys(
-    (ZONES, VALUES), linearizable_registers
-)
+MODULES = {
+    PLAN: linearizable_plan,
+    SEARCH: linearizable_search,
+    ZONES: linearizable_registers,
+    VALUES: linearizable_registers,
+}
 
+# Each row: the bug, the rules that it is in, a piece of their source, and its replacement.
 MUTANTS = [
     ("a read fits any state", SEARCH, "~point.reads_by_state.get(state, 0)", "~sum(point.reads_by_state.values())"),
     ("returned reads still fit", PLAN, "self._reads_by_state = {}", "pass"),
@@ -142,23 +157,26 @@ MUTANTS = [
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("rules", "line", "becomes"), [row[1:] for row in MUTANTS], ids=[row[0] for row in MUTANTS])
-def test_a_broken_rule_disagrees_with_brute_force(rules, line, becomes):
-    judge = _broken(rules, line, becomes)
+@pytest.mark.parametrize(
+    ("rules", "line", "replacement"), [row[1:] for row in MUTANTS], ids=[row[0] for row in MUTANTS]
+)
+def test_a_broken_rule_disagrees_with_brute_force(rules, line, replacement):
+    judge = _broken(rules, line, replacement)
     names = {ZONES: ["unique-register"], VALUES: ["register"]}.get(rules, ["register", "kv", "set", "queue"])
     random = Random(line)
     for number in range(MAX_HISTORIES_PER_MUTANT):
         name = names[number % len(names)]
-        steps, model = history(name, random, max_steps=9), GENERATORS[name][0]
+        steps = history(name, random, max_steps=9)
+        model = model_of(name)
         found = judge(steps, model)
         if found is not None and found is not is_linearizable(steps, model):
             return
     pytest.fail(f"{MAX_HISTORIES_PER_MUTANT} histories did not notice")
 
 
-def _broken(rules: str, line: str, becomes: str) -> Callable[[list[Step], Model], bool | None]:
-    """Return a checker whose source has `line` replaced with `becomes`."""
-    changed = _changed(MODULES[rules], line, becomes)
+def _broken(rules: str, line: str, replacement: str) -> Callable[[list[Step], Model], bool | None]:
+    """Return a checker whose source has `line` replaced with `replacement`."""
+    changed = _mutated(MODULES[rules], line, replacement)
 
     def judge(steps: list[Step], model: Model) -> bool | None:
         if rules == ZONES:
@@ -173,12 +191,13 @@ def _broken(rules: str, line: str, becomes: str) -> Callable[[list[Step], Model]
     return judge
 
 
-def _changed(module: ModuleType, line: str, becomes: str) -> ModuleType:
+def _mutated(module: ModuleType, line: str, replacement: str) -> ModuleType:
+    """Return a copy of `module` with one piece of its source replaced."""
     assert module.__file__ is not None
     with open(module.__file__, encoding="utf-8") as file:
         source = file.read()
     assert source.count(line) == 1, f"not once in {module.__name__}: {line}"
-    changed = ModuleType(f"{module.__name__}_changed")
+    changed = ModuleType(f"{module.__name__}_mutated")
     sys.modules[changed.__name__] = changed  # Dataclasses look for their module.
-    exec(compile(source.replace(line, becomes), module.__file__, "exec"), changed.__dict__)  # noqa: S102 - our own source.
+    exec(compile(source.replace(line, replacement), module.__file__, "exec"), changed.__dict__)  # noqa: S102 - our own source.
     return changed

@@ -1,4 +1,7 @@
-"""The checks for unique IDs, grow-only sets and counters."""
+"""The checks for unique IDs, grow-only sets and counters.
+
+`parse` explains the notation of operations. `Story`, in `stories.py`, builds the recordings.
+"""
 
 from ast import literal_eval
 
@@ -7,20 +10,30 @@ import pytest
 from tests.checkers.stories import Story
 
 
-def parse(text, **others):
-    """Parse `add 1; add 2 info; n1 [1]; add 3; final n1 [1, 3]`: adds, reads and final reads, one after another."""
-    story = Story(nodes=2, **others)
-    for number, clause in enumerate(part.strip() for part in text.split(";")):
-        words = clause.split(maxsplit=2)
-        at = 100 * number
-        if words[0] == "add":
-            story.call("add", at, at + 5, [*words, "ok"][2], value=int(words[1]), result=int(words[1]))
-        elif words[0] == "final":
-            value = None if words[2] == "-" else literal_eval(words[2])
-            outcome = "info:net-timeout" if value is None else "ok"
-            story.call("read", at, at + 5, outcome, node=words[1], result=value, final=True)
-        else:
-            story.call("read", at, at + 5, node=words[0], result=literal_eval(" ".join(words[1:])))
+def parse(text, **story_options):
+    """Parse operations on two nodes, separated by semicolons. One starts every 100 ms and takes 5 ms.
+
+    add 1              an acknowledged add
+    add 2 fail:abort   an add with another outcome
+    n1 [1]             a read of n1, and its answer
+    final n1 [1, 3]    the final read of n1
+    final n1 -         a final read without an answer
+    """
+    story = Story(nodes=2, **story_options)
+    for number, clause in enumerate(text.split(";")):
+        begin_ms = 100 * number
+        end_ms = begin_ms + 5
+        match clause.split():
+            case ["add", value]:
+                story.call("add", begin_ms, end_ms, value=int(value), result=int(value))
+            case ["add", value, outcome]:
+                story.call("add", begin_ms, end_ms, outcome, value=int(value), result=int(value))
+            case ["final", node, "-"]:
+                story.call("read", begin_ms, end_ms, "info:net-timeout", node=node, final=True)
+            case ["final", node, *answer]:
+                story.call("read", begin_ms, end_ms, node=node, result=literal_eval("".join(answer)), final=True)
+            case [node, *answer]:
+                story.call("read", begin_ms, end_ms, node=node, result=literal_eval("".join(answer)))
     return story
 
 

@@ -1,11 +1,16 @@
-"""Isolation levels, tested with planted anomalies, stores of known levels, and brute force."""
+"""Isolation levels, tested with planted anomalies, stores of known levels, and brute force.
+
+`txn_stores.py` has the stores, and its `parse_history` explains the notation. In "0: +x1; 1: x[]", process 0
+appends 1 to list x, and then process 1 reads x as empty. Anomalies have Adya's names, such as G1c:
+`chaosctl/checkers/isolation/anomalies.py` defines them.
+"""
 
 from collections import Counter
 from collections.abc import Iterator
 from itertools import combinations, permutations
 from math import inf
 from random import Random
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pytest
 
@@ -17,9 +22,15 @@ from chaosctl.verdict.result import CheckResult
 from tests.checkers.planted import PLANTED
 from tests.checkers.txn_stores import Committed, Serial, Snapshot, history, parse_history
 
+# The levels that the stores `Committed` and `Snapshot` provide.
 READ_COMMITTED = ["read-uncommitted", "read-committed", "strong-session-read-uncommitted"]
-SNAPSHOT = [*READ_COMMITTED, "strong-session-read-committed", "snapshot-isolation"]
-SNAPSHOT += ["strong-session-snapshot-isolation", "strong-snapshot-isolation"]
+SNAPSHOT = [
+    *READ_COMMITTED,
+    "strong-session-read-committed",
+    "snapshot-isolation",
+    "strong-session-snapshot-isolation",
+    "strong-snapshot-isolation",
+]
 
 
 def check_level(story: str, level: str) -> CheckResult:
@@ -61,8 +72,11 @@ def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: s
 
 
 def test_every_anomaly_has_a_planted_history() -> None:
-    kinds = [each for each in MEANINGS if each[:2] in {"G0", "G-", "G2"} and each != "G-SI"] + ["G1c"]
-    anomalies = {*MEANINGS, *(kind + suffix for kind in kinds for suffix in SUFFIXES.values())}
+    # Each kind of cycle has variants that need the order of a process, or of real time.
+    cycles = {name for name in MEANINGS if name.startswith(("G0", "G1c", "G-", "G2"))} - {"G-SI"}
+    variants = {cycle + suffix for cycle in cycles for suffix in SUFFIXES.values()}
+    anomalies = set(MEANINGS) | variants
+
     in_lists = {anomaly for anomaly, _weakest, story in PLANTED if "=" not in story}
     in_registers = {anomaly for anomaly, _weakest, story in PLANTED if "=" in story}
     assert in_lists == anomalies
@@ -132,7 +146,7 @@ def test_a_serial_store_has_no_anomaly(kind: str, seed: int) -> None:
 @pytest.mark.parametrize(("store", "levels"), [(Snapshot, SNAPSHOT), (Committed, READ_COMMITTED)])
 @pytest.mark.parametrize("seed", range(6))
 def test_a_weak_store_passes_its_levels_and_fails_serializable(
-    kind: str, store: Any, levels: list[str], seed: int
+    kind: str, store: type[Serial], levels: list[str], seed: int
 ) -> None:
     recording = history(store(), kind, Random(seed), count=400, unanswered=0.05, keys=3)
     for level in levels:
@@ -188,16 +202,19 @@ def test_serializability_agrees_with_brute_force(kind: str, is_strict: bool) -> 
 @pytest.mark.parametrize("level", [each for each in SNAPSHOT if "snapshot" in each])
 def test_snapshot_isolation_agrees_with_brute_force(kind: str, level: str) -> None:
     random = Random(f"{kind} {level}")
-    seen, missed = Counter[str](), 0
+    seen = Counter[str]()
+    missed = 0
     for number in range(150):
         store = (Snapshot, Committed, Serial)[number % 3]()
         recording = history(store, kind, random, count=5, clients=3, unanswered=0.1, keys=2)
         _maybe_make_a_read_stale(recording, random)
         verdict = judge_check(level, recording).valid
         has_snapshots = _has_snapshots(recording, level)
-        assert verdict != "fail" or not has_snapshots, recording.operations
-        assert verdict != "pass" or has_snapshots or kind == "rw-register", recording.operations
-        missed += verdict == "pass" and not has_snapshots
+        if verdict == "fail":
+            assert not has_snapshots, recording.operations
+        elif verdict == "pass" and not has_snapshots:
+            assert kind == "rw-register", recording.operations
+            missed += 1
         seen[verdict] += 1
     assert min(seen["pass"], seen["fail"]) > 15
     assert missed <= 1, "registers reveal less of the version order, but that should rarely hide an anomaly"
@@ -265,6 +282,7 @@ def _has_snapshots(recording: Recording, level: str) -> bool:
 
 
 def _has_snapshot(order: Order, index: int, level: str) -> bool:
+    """Return whether some prefix of `order` is a valid snapshot for the transaction at `index`."""
     txn = order[index]
     for size in range(index, -1, -1):
         if any(txn.written_keys & concurrent.written_keys for concurrent in order[size:index]):
@@ -276,6 +294,7 @@ def _has_snapshot(order: Order, index: int, level: str) -> bool:
 
 
 def _must_see(txn: Transaction, other: Transaction, level: str) -> bool:
+    """Return whether `level` requires the snapshot of `txn` to include `other`."""
     if level == "snapshot-isolation" or other.end >= txn.start:
         return False
     return level == "strong-snapshot-isolation" or other.row.process == txn.row.process

@@ -1,42 +1,55 @@
-"""The `kafka` check: one planted bug per history, and the same history without it."""
+"""The `kafka` check: one planted bug per history, and the same history without it.
+
+A send appends a message to a log and returns its offset. A poll names the first offset that it wants of each log,
+and returns [offset, message] pairs. Consumers commit the offset up to which they have read.
+
+`Story`, in `stories.py`, builds the recordings.
+"""
 
 import pytest
 
 from tests.checkers.stories import Story
 
+FROM_START = {"k1": 0}
+CORRECT_LOG = [[0, 71], [1, 72]]
+LOG_BY_BUG = {
+    "invented": [[0, 71], [1, 72], [2, 99]],
+    "skipped": [[1, 72]],
+    "twice": [[0, 71], [1, 72], [2, 71]],
+    "backwards": [[1, 72], [0, 71]],
+    "offsets against the order": [[0, 72], [1, 71]],
+}
+OFFSETS_BY_BUG = {"offsets against the order": (1, 0), "one offset for two": (0, 0)}
+
 
 def logs(bug: str = "") -> Story:
-    """Two messages in log k1 and how they are read, through two nodes; `bug` changes one answer."""
+    """Send the messages 71 and 72 to log k1, consume them, and read both nodes. `bug` changes some answers."""
     story = Story(nodes=2)
-    from_start = {"k1": 0}
-    first, second = (1, 0) if bug == "offsets against the order" else (0, 1)
-    story.then("send", value=["k1", 71], result=first)
-    story.then(
-        "send",
-        "fail:temporarily-unavailable" if bug == "refused" else "ok",
-        value=["k1", 72],
-        result=0 if bug == "one offset for two" else second,
-    )
-    log = {
-        "invented": [[0, 71], [1, 72], [2, 99]],
-        "skipped": [[1, 72]],
-        "twice": [[0, 71], [1, 72], [2, 71]],
-        "backwards": [[1, 72], [0, 71]],
-        "offsets against the order": [[0, 72], [1, 71]],
-    }.get(bug, [[0, 71], [1, 72]])
-    story.then("poll", value=from_start, result={"k1": log})
-    story.then("commit_offsets", value={"k1": 1}, result={"k1": 1})
+
+    first_offset, second_offset = OFFSETS_BY_BUG.get(bug, (0, 1))
+    second_outcome = "fail:temporarily-unavailable" if bug == "refused" else "ok"
+    story.then("send", value=["k1", 71], result=first_offset)
+    story.then("send", second_outcome, value=["k1", 72], result=second_offset)
+
+    log = LOG_BY_BUG.get(bug, CORRECT_LOG)
     committed = {"k1": 7} if bug == "never committed" else {"k1": 1}
+    story.then("poll", value=FROM_START, result={"k1": log})
+    story.then("commit_offsets", value={"k1": 1}, result={"k1": 1})
     story.then("list_committed_offsets", value=["k1"], result=committed)
-    for node in ("n1", "n2"):
-        is_behind = node == "n2"
-        shown = {"k1": log[:1]} if is_behind and bug in ("lost", "not read to the end") else {"k1": log}
-        story.then("poll", value=from_start, result=shown, node=node, final=True)
-        if is_behind and bug == "lost":
-            story.then("poll", value={"k1": 1}, result={}, node=node, final=True)
-        known = {} if is_behind and bug == "forgotten" else {"k1": 1}
-        story.then("list_committed_offsets", value=["k1"], result=known, node=node, final=True)
+
+    add_final_reads(story, "n1", log)
+    add_final_reads(story, "n2", log, bug)
     return story
+
+
+def add_final_reads(story: Story, node: str, log: list[list[int]], bug: str = "") -> None:
+    polled = log[:1] if bug in ("lost", "not read to the end") else log
+    story.then("poll", value=FROM_START, result={"k1": polled}, node=node, final=True)
+    if bug == "lost":  # Only an empty poll proves that the log ends here.
+        story.then("poll", value={"k1": 1}, result={}, node=node, final=True)
+
+    committed = {} if bug == "forgotten" else {"k1": 1}
+    story.then("list_committed_offsets", value=["k1"], result=committed, node=node, final=True)
 
 
 @pytest.mark.parametrize(

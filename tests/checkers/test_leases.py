@@ -1,4 +1,10 @@
-"""Checks of leases and fencing tokens."""
+"""Checks of leases and fencing tokens.
+
+A lease expires `at_most` seconds after its event. Its holder writes to a shared resource with a fencing token,
+which grows with each lease. The position of a write is its place in the order in which the resource applied them.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 

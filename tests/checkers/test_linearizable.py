@@ -1,4 +1,16 @@
-"""The `linearizable` check on handwritten and generated histories."""
+"""The `linearizable` check on handwritten and generated histories.
+
+A handwritten history lists operations as `start-end [outcome] name value`, with times in ms and values in JSON:
+
+    0-10 write 1        an acknowledged write
+    0- write 1          a write that was never answered
+    0-10 fail write 1   a refused write
+    20-30 read null     a read, and its answer
+    20-30 cas [1,2]     a compare-and-set from 1 to 2
+    20-30 get ["a","x"] a read of key "a"
+
+Each operation has its own client: c0, c1, and so on.
+"""
 
 import json
 from random import Random
@@ -115,23 +127,39 @@ def test_a_stale_read_is_explained():
 @pytest.mark.parametrize(
     ("history", "why", "instead", "written"),
     [
-        ("0-10 write 1; 20- write 2; 30-40 read 2; 50-60 read 1",
-         "c3 read 1 through n1, but 2 had already replaced it.",
-         ["2"], ["c1 wrote 2 through n1 at 0.020 s, no answer"]),
-        ("0-10 write 1; 20-30 write 2; 40-90 cas [2,3]; 50-60 read 1",
-         "c3 read 1 through n1, but 2 had already replaced it.",
-         ["2", "3"],
-         ["c1 wrote 2 through n1 at 0.030 s", "c2 replaced 2 with 3 through n1 at 0.040 s, answered later"]),
-        ("0-10 write 1; 20-30 read null", "c1 read null through n1, but 1 was already written.",
-         ["1"], ["c0 wrote 1 through n1 at 0.010 s"]),
-        ("0-10 write 1; 20-30 write 2; 40-50 cas [1,3]",
-         "c2 replaced 1 with 3 through n1, but 2 had already replaced 1.", [], ["c1 wrote 2 through n1 at 0.030 s"]),
+        (
+            "0-10 write 1; 20- write 2; 30-40 read 2; 50-60 read 1",
+            "c3 read 1 through n1, but 2 had already replaced it.",
+            ["2"],
+            ["c1 wrote 2 through n1 at 0.020 s, no answer"],
+        ),
+        (
+            "0-10 write 1; 20-30 write 2; 40-90 cas [2,3]; 50-60 read 1",
+            "c3 read 1 through n1, but 2 had already replaced it.",
+            ["2", "3"],
+            ["c1 wrote 2 through n1 at 0.030 s", "c2 replaced 2 with 3 through n1 at 0.040 s, answered later"],
+        ),
+        (
+            "0-10 write 1; 20-30 read null",
+            "c1 read null through n1, but 1 was already written.",
+            ["1"],
+            ["c0 wrote 1 through n1 at 0.010 s"],
+        ),
+        (
+            "0-10 write 1; 20-30 write 2; 40-50 cas [1,3]",
+            "c2 replaced 1 with 3 through n1, but 2 had already replaced 1.",
+            [],
+            ["c1 wrote 2 through n1 at 0.030 s"],
+        ),
         # All later reads agree with the last one: the first is the stale one.
-        ("0-20 write 1; 10-30 write 2; 40-50 read 1; 60-70 read 2; 80-90 read 2",
-         "No valid order of the operations explains this answer: c2 read 1 through n1.",
-         ["2"], ["c1 wrote 2 through n1 at 0.030 s"]),
+        (
+            "0-20 write 1; 10-30 write 2; 40-50 read 1; 60-70 read 2; 80-90 read 2",
+            "No valid order of the operations explains this answer: c2 read 1 through n1.",
+            ["2"],
+            ["c1 wrote 2 through n1 at 0.030 s"],
+        ),
     ],
-)  # fmt: skip
+)
 def test_each_expected_value_has_its_write_as_evidence(history, why, instead, written):
     result = _story(history).check("linearizable")
     assert result.why == why
@@ -202,13 +230,18 @@ def _impossible_dequeue(concurrent_enqueues: int) -> Story:
 
 def _atomic_register_log(random: Random, clients: int = 5, steps: int = 600) -> list[str]:
     """Log concurrent clients of a correct register. Values repeat, so the check has to search."""
-    rows, pending, state = [], {}, "nil"
+    rows = []
+    pending = {}  # For each process, the row that will complete its operation.
+    state = "nil"
     for _ in range(steps):
         process = random.randrange(clients)
         if process in pending:
             rows.append(pending.pop(process))
             continue
-        f, old, new = random.choice(("read", "write", "cas")), random.randrange(4), random.randrange(4)
+
+        f = random.choice(("read", "write", "cas"))
+        old = random.randrange(4)
+        new = random.randrange(4)
         value = {"read": state, "write": new, "cas": f"[{old} {new}]"}[f]
         outcome = "fail" if f == "cas" and state != old else "ok"
         if f != "read" and outcome == "ok":
@@ -225,8 +258,13 @@ def _story(history: str) -> Story:
         span, *rest, f, text = clause.split()
         begin, end = span.split("-")
         value = json.loads(text)
-        is_read = f in ("read", "get", "dequeue")
-        request = [value[0], None] if is_read and isinstance(value, list) else (None if is_read else value)
+        if f not in ("read", "get", "dequeue"):
+            request = value
+        elif isinstance(value, list):
+            key, _answer = value
+            request = [key, None]
+        else:
+            request = None
         outcome = rest[0] if rest else "ok"
         story.call(f, float(begin), float(end) if end else None, outcome, value=request, result=value)
     return story

@@ -1,4 +1,7 @@
-"""Locks: histories with two owners at once, and with fencing tokens that do not grow."""
+"""Locks: histories with two owners at once, and with fencing tokens that do not grow.
+
+`owners` explains the notation. `Story`, in `stories.py`, builds the recordings.
+"""
 
 import pytest
 
@@ -8,24 +11,37 @@ REFUSED = "fail:precondition-failed"
 
 
 def owners(text: str, **options) -> Story:
-    """Parse `a:0-5=7 a!20`: a requests the lock at 0 ms, gets it at 5 ms with token 7, and releases it at 20 ms.
+    """Parse operations on one lock, separated by spaces.
 
-    `a!20?` was not answered, `a!20-` was refused: a does not hold the lock.
+    a:0-5     a requests the lock at 0 ms, and gets it at 5 ms
+    a:0-5=7   the same, with fencing token 7
+    a!20      a releases the lock at 20 ms
+    a!20?     the release gets no answer
+    a!20-     the release is refused: the service says that a does not hold the lock
     """
     story = Story(workload_options=options)
     for word in text.split():
-        owner, _, times = word.partition(":")
-        if not times:
-            owner, _, at = word.partition("!")
-            begin, value = int(at.rstrip("?-")), {"owner": owner}
-            outcome = REFUSED if at.endswith("-") else "ok"
-            story.call("release", begin, None if at.endswith("?") else begin + 1, outcome, value=value, result=value)
-            continue
-        times, _, token = times.partition("=")
-        start, end = map(int, times.split("-"))
-        result = {"owner": owner} | ({"token": int(token)} if token else {})
-        story.call("acquire", start, end, value={"owner": owner}, result=result)
+        if "!" in word:
+            add_release(story, word)
+        else:
+            add_acquire(story, word)
     return story
+
+
+def add_acquire(story: Story, word: str) -> None:
+    request, _, token = word.partition("=")
+    owner, span = request.split(":")
+    begin_ms, end_ms = map(int, span.split("-"))
+    result = {"owner": owner, "token": int(token)} if token else {"owner": owner}
+    story.call("acquire", begin_ms, end_ms, value={"owner": owner}, result=result)
+
+
+def add_release(story: Story, word: str) -> None:
+    owner, time = word.rstrip("?-").split("!")
+    begin_ms = int(time)
+    end_ms = None if word.endswith("?") else begin_ms + 1
+    outcome = REFUSED if word.endswith("-") else "ok"
+    story.call("release", begin_ms, end_ms, outcome, value={"owner": owner}, result={"owner": owner})
 
 
 @pytest.mark.parametrize(

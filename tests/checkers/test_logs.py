@@ -1,10 +1,21 @@
-"""Checks of replicated logs."""
+"""Checks of replicated logs.
+
+The properties and "Figure 8" are those of the Raft paper. `stories.py` explains `Story` and the notation of events.
+Their fields:
+
+    before   the term of the previous entry
+    by       the term of the leader that committed the entry
+    last     the index of a new leader's last entry
+    terms    that leader's log, as [first index, term] for each run of entries with one term
+"""
 
 import pytest
 
 from tests.checkers.stories import Story
 
-A, B = '{"client":"c1","number":1}', '{"client":"c2","number":1}'
+# Two different commands.
+A = '{"client":"c1","number":1}'
+B = '{"client":"c2","number":1}'
 
 
 @pytest.mark.parametrize(

@@ -1,24 +1,32 @@
-"""A broker must deliver the messages that it acknowledged."""
+"""A broker must deliver the messages that it acknowledged.
+
+n1 sends the messages g and h to n2, which consumes one by committing a transaction with the same ID (`gid`).
+`g/again1` is a copy that reconciliation resent, and `absorbed` says that n2 recognised a duplicate.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
-G, H = (f"n1 message_acknowledged message={gid} consumer=n2" for gid in "gh")
+ACKED_G = "n1 message_acknowledged message=g consumer=n2"
+ACKED_H = "n1 message_acknowledged message=h consumer=n2"
 REDELIVERED = "n1 redelivered message=g nth=1"
 BROKER_STARTED = "!runner server_started server=message-broker kind=redis promise=none"
 BROKER_KILLED = "!runner server_killed server=message-broker"
-CONSUMED_G, CONSUMED_H = "n2 committed gid=g", "n2 committed gid=h"
-G_SKIPPED = f"{G}; {H}; {CONSUMED_H}"
+CONSUMED_G = "n2 committed gid=g"
+CONSUMED_H = "n2 committed gid=h"
+G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
 
 
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        (f"{G}; {CONSUMED_G}", "pass"),
-        (f"{CONSUMED_G}; {G}", "pass"),  # Consumed before the acknowledgement.
-        (f"{G}; n2 refused gid=g", "pass"),  # Delivered, and refused.
+        (f"{ACKED_G}; {CONSUMED_G}", "pass"),
+        (f"{CONSUMED_G}; {ACKED_G}", "pass"),  # Consumed before the acknowledgement.
+        (f"{ACKED_G}; n2 refused gid=g", "pass"),  # Delivered, and refused.
         (G_SKIPPED, "fail"),  # The later one was delivered.
         (f"{G_SKIPPED}; n1 committed gid=g", "fail"),  # At its producer, not at its consumer.
         (f"{G_SKIPPED}; n2 committed gid=g/again1", "fail"),  # Lost, although reconciliation resent it.
@@ -32,9 +40,9 @@ G_SKIPPED = f"{G}; {H}; {CONSUMED_H}"
         (f"{G_SKIPPED}; {REDELIVERED}", "unknown"),  # The broker still has it.
         (f"{G_SKIPPED}; {REDELIVERED}; {BROKER_KILLED}; {BROKER_STARTED}", "fail"),  # Lost in the broker's crash.
         (f"{G_SKIPPED}; {BROKER_KILLED}; {BROKER_STARTED}; {REDELIVERED}", "unknown"),
-        (f"{G}; {H}; @end-100 {CONSUMED_G}", "unknown"),  # The queue still moves.
-        (f"{G}; {H}; {CONSUMED_G}", "fail"),  # It has not moved for 10 s.
-        (f"@end-100 {G}; @end-99 {H}; @end-98 {CONSUMED_H}", "pass"),  # Acknowledged as the run ended.
+        (f"{ACKED_G}; {ACKED_H}; @end-100 {CONSUMED_G}", "unknown"),  # The queue still moves.
+        (f"{ACKED_G}; {ACKED_H}; {CONSUMED_G}", "fail"),  # It has not moved for 10 s.
+        (f"@end-100 {ACKED_G}; @end-99 {ACKED_H}; @end-98 {CONSUMED_H}", "pass"),  # Acknowledged as the run ended.
         (f"{G_SKIPPED}; !n2 killed incarnation=0", "unknown"),  # Its consumer is down.
         (f"{G_SKIPPED}; {BROKER_KILLED}", "unknown"),
         (f"{G_SKIPPED}; !runner server_killed server=n2-db", "unknown"),  # The consumer cannot commit.
@@ -48,7 +56,7 @@ def test_acknowledged_messages_are_delivered(events, verdict):
 def test_messages_kept_by_a_broker_are_not_lost():
     for events, verdict in (
         (f"{BROKER_KILLED}; {BROKER_STARTED}; {G_SKIPPED}", "unknown"),
-        (f"{G}; {BROKER_KILLED}; {BROKER_STARTED}; {H}; {CONSUMED_H}", "fail"),
+        (f"{ACKED_G}; {BROKER_KILLED}; {BROKER_STARTED}; {ACKED_H}; {CONSUMED_H}", "fail"),
     ):
         recording = Story(events).recording()
         acknowledgements = [event for event in recording.events if event.event == "message_acknowledged"]

@@ -1,4 +1,10 @@
-"""Checks of consensus and of the rules of Paxos."""
+"""Checks of consensus and of the rules of Paxos.
+
+A value is chosen once a quorum, here two of three acceptors, has accepted it under one ballot.
+
+`stories.py` explains `Story` and the notation of events. In short: `2n1` is the ballot (2, n1), and `n1/1` is n1
+after a restart.
+"""
 
 import pytest
 
@@ -44,6 +50,7 @@ def test_one_value_is_chosen(events, verdict):
     ],
 )
 def test_clients_receive_one_value(answers, verdict):
+    """Each answer is (operation, proposed value, returned value)."""
     story = Story(workload="consensus")
     for f, value, result in answers:
         story.then(f, value=value, result=result)

@@ -1,4 +1,7 @@
-"""Which exits fail a run. Recovery is tested with whole runs, in tests/runs/test_recovery.py."""
+"""Which exits fail a run. Recovery is tested with whole runs, in tests/runs/test_recovery.py.
+
+An exit is `expected` if a fault caused it. `stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 

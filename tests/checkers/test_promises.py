@@ -1,4 +1,8 @@
-"""What each promise of a service allows, and what it still forbids."""
+"""What each promise of a service allows, and what it still forbids.
+
+`store` explains the notation of reads and writes, which all use one key. `Story`, in `stories.py`, builds the
+recordings.
+"""
 
 import pytest
 
@@ -12,11 +16,11 @@ def store(text):
     for word in text.split():
         operation, _, node = word.partition("@")
         number = int(operation[1]) if operation[1:] else None
-        f, request = ("write", number) if word[0] == "w" else ("read", None)
+        is_write = word.startswith("w")
         story.then(
-            f,
+            "write" if is_write else "read",
             is_answered="?" not in word,
-            value=[0, request],
+            value=[0, number if is_write else None],
             result=[0, number],
             node=node or "n1",
             final=word[0] == "R",
@@ -55,6 +59,9 @@ def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
     """`+1` adds 1, `+4?` is an add without an answer, and `=3` reads 3."""
     story = Story()
     for word in text.split():
-        f, request = ("add", int(word[1])) if word[0] == "+" else ("read", None)
-        story.then(f, is_answered="?" not in word, value=request, result=int(word[1]))
+        number = int(word.strip("+=?"))
+        if word.startswith("+"):
+            story.then("add", is_answered="?" not in word, value=number, result=number)
+        else:
+            story.then("read", result=number)
     assert story.check("counter-current").valid == valid

@@ -1,4 +1,8 @@
-"""Queues: histories in which messages are lost, come twice, in another order, or out of nowhere."""
+"""Queues: histories in which messages are lost, come twice, in another order, or out of nowhere.
+
+`total-queue` allows duplicates and any order, and `fifo-queue` allows neither. `Story`, in `stories.py`, builds the
+recordings.
+"""
 
 import pytest
 

@@ -1,11 +1,19 @@
-"""A reconciler must report exactly the real discrepancies."""
+"""A reconciler must report exactly the real discrepancies.
+
+A reconciler compares the records of services. Here the record of transaction g is `damaged` on purpose, and the
+reconciler must report a `discrepancy` of the same kind. Transaction h is intact.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
 from tests.checkers.stories import Story
 
 DONE = "n1 committed gid=h"
-DAMAGED, FOUND, REPAIRED = (f"n1 {event} gid=g kind=missing" for event in ("damaged", "discrepancy", "repaired"))
+DAMAGED = "n1 damaged gid=g kind=missing"
+FOUND = "n1 discrepancy gid=g kind=missing"
+REPAIRED = "n1 repaired gid=g kind=missing"
 
 
 @pytest.mark.parametrize(

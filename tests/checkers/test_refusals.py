@@ -1,4 +1,10 @@
-"""A bank may refuse a request only if a balance requires that."""
+"""A bank may refuse a request only if a balance requires that.
+
+In each case the bank refuses a transfer from account a0 to a1. Accounts open with 100. Another transaction, g,
+reserves 60 of a0 when it prepares, and takes them when it commits.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
@@ -14,11 +20,15 @@ RESERVED = 'n2 prepared gid=g effects={"a0":-60}'
 MOVED = f"{RESERVED}; n2 committed gid=g"
 
 
-def verdict(events: str, amount: int, value: dict | None = None, **options) -> str:
+def refused_transfer(events: str, amount: int, extra_fields: dict | None = None, **options) -> Story:
+    """Return a run in which a client is refused a transfer of `amount`. `options` are those of the bank."""
     story = Story(events, options=OPTIONS | options)
-    transfer = {"from": "a0", "to": "a1", "amount": amount} | (value or {})
-    story.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value=transfer)
-    return str(story.check("refusals-justified").valid)
+    transfer = {"from": "a0", "to": "a1", "amount": amount} | (extra_fields or {})
+    return story.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value=transfer)
+
+
+def verdict(events: str, amount: int, extra_fields: dict | None = None, **options) -> str:
+    return refused_transfer(events, amount, extra_fields, **options).check("refusals-justified").valid
 
 
 @pytest.mark.parametrize(
@@ -41,10 +51,7 @@ def test_low_balance_justifies_a_refusal(events, amount, expected):
 
 
 def test_delayed_commit_may_justify_a_refusal():
-    story = Story(f"{REFUSED}; @900 {MOVED}", options=OPTIONS)
-    recording = story.call(
-        "transfer", SENT_MS, ANSWERED_MS, "fail:abort", value={"from": "a0", "to": "a1", "amount": 41}
-    ).recording()
+    recording = refused_transfer(f"{REFUSED}; @900 {MOVED}", amount=41).recording()
     for event in recording.events[1:]:
         event.incarnation = 1  # Emitted before the restart, and sent after it.
     assert judge_check("refusals-justified", recording).valid == "pass"
@@ -57,7 +64,7 @@ def test_limit_justifies_a_refusal(limit, expected):
 
 @pytest.mark.parametrize(("taken", "expected"), [(60, "fail"), (95, "pass")])
 def test_poor_guarantor_justifies_a_refusal(taken, expected):
-    events = f"@100 {MOVED.replace('a0', 'a2').replace('60', str(taken))}; {REFUSED}"
+    events = f'@100 n2 prepared gid=g effects={{"a2":-{taken}}}; n2 committed gid=g; {REFUSED}'
     assert verdict(events, 10, {"guarantor": "a2"}) == expected
 
 

@@ -1,4 +1,8 @@
-"""Session guarantees and sequential consistency, on histories that tell them apart."""
+"""Session guarantees and sequential consistency, on histories that tell them apart.
+
+A session is the sequence of one client's operations. The four guarantees are those of Terry et al., 1994. Siblings
+are concurrent values that one read returns together. `sessions` explains the notation.
+"""
 
 import json
 import re
@@ -9,10 +13,13 @@ import pytest
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE
 from chaosctl.checkers.values import hashable
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.small_histories import GENERATORS, history
+from tests.checkers.small_histories import history, model_of
 from tests.checkers.stories import Story
 
-RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"
+RYW = "read-your-writes"
+MR = "monotonic-reads"
+MW = "monotonic-writes"
+WFR = "writes-follow-reads"
 
 
 def sessions(text: str) -> Story:
@@ -107,10 +114,12 @@ def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["register", "queue", "set", "multi-register"])
 def test_the_search_agrees_with_brute_force(name):
-    model, random = GENERATORS[name][0], Random(f"sequential {name}")
+    model = model_of(name)
+    random = Random(f"sequential {name}")
     for _ in range(250):
         steps = history(name, random, max_steps=6)
-        story, by_process = Story(), {}
+        story = Story()
+        by_process = {}
         for step in steps:
             process = random.randrange(3)
             by_process.setdefault(process, []).append(step)
@@ -119,20 +128,20 @@ def test_the_search_agrees_with_brute_force(name):
             story.then(step.f, is_answered=step.returned is not None, value=request, result=value, process=process)
         if all(step.returned is None for step in steps):
             continue
-        expected = "pass" if _interleaves(_lanes(by_process), model, model.initial) else "fail"
+        expected = "pass" if _interleaves(_sequences(by_process), model, model.initial) else "fail"
         result = judge_check("sequential", story.recording(), model)
         is_trivial = result.valid == "unknown" and result.why.startswith("Nothing was compared")
         assert ("pass" if is_trivial else result.valid) == expected, by_process
 
 
-def _lanes(by_process):
+def _sequences(by_process):
     """Return the sequences that must keep their order. A step that its process gave up on is a sequence of its own."""
-    lanes = []
+    sequences = []
     for *earlier, last in by_process.values():
         answered = [step for step in earlier if step.returned is not None]
-        lanes.append([*answered, last])
-        lanes.extend([step] for step in earlier if step.returned is None)
-    return lanes
+        sequences.append([*answered, last])
+        sequences.extend([step] for step in earlier if step.returned is None)
+    return sequences
 
 
 def _as_json(value):
@@ -142,17 +151,17 @@ def _as_json(value):
     return None if type(value) is object else value
 
 
-def _interleaves(lanes, model, state):
+def _interleaves(sequences, model, state):
     """Try every interleaving, and every choice of what was not answered."""
-    if all(step.returned is None for lane in lanes for step in lane):
+    if all(step.returned is None for sequence in sequences for step in sequence):
         return True
-    for index, lane in enumerate(lanes):
-        if not lane:
+    for index, sequence in enumerate(sequences):
+        if not sequence:
             continue
-        rest = [*lanes[:index], lane[1:], *lanes[index + 1 :]]
-        after = model.apply(state, lane[0].f, hashable(lane[0].value))
+        rest = [*sequences[:index], sequence[1:], *sequences[index + 1 :]]
+        after = model.apply(state, sequence[0].f, hashable(sequence[0].value))
         if after is not IMPOSSIBLE and _interleaves(rest, model, after):
             return True
-        if lane[0].returned is None and _interleaves(rest, model, state):
+        if sequence[0].returned is None and _interleaves(rest, model, state):
             return True
     return False

@@ -1,4 +1,13 @@
-"""Checks of a shop, from its final reads and its answers to customers."""
+"""Checks of a shop, from its final reads and its answers to customers.
+
+Each role of the shop has its own final read. None stands for a node that did not answer it.
+
+    books     a storefront's orders, as [order, item, status]
+    sales     what a stock sold, as [order, item]
+    charges   the orders that the till charged
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
@@ -31,6 +40,7 @@ CONSISTENT = {
 
 
 def verdict(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
+    """Return the verdict for a consistent shop in which `final_reads` replace the correct ones."""
     return str(shop(orders, **(CONSISTENT | final_reads)).check(check).valid)
 
 
@@ -93,6 +103,7 @@ def test_no_item_is_oversold(sold, expected):
 
 
 LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @2000 n3 sold order=2 item=0 left=1"
+"""The stock of item 0 on n3: 3 units at first, 2 after one second, and 1 after two."""
 
 
 @pytest.mark.parametrize(

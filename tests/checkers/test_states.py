@@ -1,4 +1,11 @@
-"""Transactions and messages must follow the state table of their pattern."""
+"""Transactions and messages must follow the state table of their pattern.
+
+A state table says which states may follow each state. Mostly, n1 coordinates the transaction g, and n2 takes part.
+`g/back` compensates g, `g/damage` corrupts it on purpose, and `g/again1` repairs it. An `empty_rollback` cancels a
+step that has not arrived.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
@@ -6,7 +13,8 @@ from chaosctl.catalogue import load_pattern
 from tests.checkers.stories import Story
 from tests.mutants.single_faults import PATTERNS
 
-DECIDED, REJECTED = "n1 decided gid=g decision=commit", "n1 decided gid=g decision=abort"
+DECIDED = "n1 decided gid=g decision=commit"
+REJECTED = "n1 decided gid=g decision=abort"
 
 
 def verdict_on(pattern, events):

@@ -1,4 +1,10 @@
-"""Checks of a leader that hands tasks to workers."""
+"""Checks of a leader that hands tasks to workers.
+
+n1 and n2 lead in numbered epochs, and n3 and n4 are workers. A task may be executed several times. Each execution,
+or run, has a name such as "a" or "n3/1.1". An audit is a final read of the run that counts for each task.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 

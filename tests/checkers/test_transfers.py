@@ -1,4 +1,11 @@
-"""Transfers and messages must be finished at the end of a run."""
+"""Transfers and messages must be finished at the end of a run.
+
+The transfer g moves 5 in two local transactions: a debit of account a0 on n1, and a credit of a1 on n2. These
+changes are its `legs`, and `g/back` is its refund. A dead letter is a message that was set aside after too many
+deliveries.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 

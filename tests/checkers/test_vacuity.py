@@ -1,4 +1,11 @@
-"""Reasons to report a run as unknown although its checks passed."""
+"""Reasons to report a run as unknown although its checks passed.
+
+A pass is vacuous if the run tested nothing: no load, a fault without effect, or a system that was not steady, that
+is, did not work even before the first fault. `touched` counts the messages or nodes that a fault affected. A need
+is something that a check requires of a recording.
+
+`stories.py` explains `Story` and the notation of events.
+"""
 
 import pytest
 
@@ -37,13 +44,10 @@ def test_an_interruption_outranks_a_busy_machine():
 
 
 def test_a_crash_may_find_your_own_node_still_down():
-    story = (
-        _steady_run()
-        .events("@1000 !n2 killed; @1010 !n2 started")
-        .fault(FAULT_START_MS, FAULT_END_MS, kind="crash", name="first")
-    )
-    again = story.fault(1100, 1200, kind="crash", name="again", touched=0)
-    assert reasons_for_unknown(again.recording()) == []
+    story = _steady_run().events("@1000 !n2 killed; @1010 !n2 started")
+    story.fault(FAULT_START_MS, FAULT_END_MS, kind="crash", name="first")
+    story.fault(1100, 1200, kind="crash", name="again", touched=0)
+    assert reasons_for_unknown(story.recording()) == []
 
 
 @pytest.mark.parametrize(("pattern", "is_conclusive"), [("", True), ("raft", False)])
@@ -108,7 +112,8 @@ def test_an_interrupted_startup_counts_the_ready_nodes():
 
 def test_an_incomplete_recording_says_what_is_missing():
     recording = _steady_run().recording()
-    recording.complete, recording.notes = False, ["The last line of history.jsonl is incomplete."]
+    recording.complete = False
+    recording.notes = ["The last line of history.jsonl is incomplete."]
     assert reasons_for_unknown(recording) == [
         "The recording is incomplete. The last line of history.jsonl is incomplete."
     ]

@@ -1,8 +1,16 @@
-"""In-memory stores with known isolation levels, and generators of their histories."""
+"""In-memory stores with known isolation levels, and generators of their histories.
+
+A transaction is a list of micro-operations, here called parts. Each is [function, key, value], as in Elle:
+
+    ["append", 3, 7]   appends 7 to list 3, in the workload "list-append"
+    ["w", 3, 7]        writes 7 to register 3, in the workload "rw-register"
+    ["r", 3, None]     reads key 3; the answer has the value in place of None
+"""
 
 import re
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
@@ -16,77 +24,94 @@ MAX_WRITES_PER_KEY = 16
 MAX_TXN_LENGTH = 4
 
 
+Part = list[Any]
+Values = dict[int, Any]
+"""The list or the register value of each key."""
+
+
+@dataclass
+class OpenTransaction:
+    """What a store keeps about a transaction until its commit."""
+
+    deferred: list[Part] = field(default_factory=list)
+    """The parts that take effect at the commit."""
+    answer: list[Part] = field(default_factory=list)
+    snapshot: Values = field(default_factory=dict)
+    snapshot_version: int = 0
+
+
 class Serial:
-    """Each transaction takes effect at one instant, at the step of its commit."""
+    """Serializable: each transaction takes effect at one instant, when it commits."""
 
     def __init__(self) -> None:
-        self.values: dict[Any, Any] = {}
+        self.values: Values = {}
 
-    def begin(self) -> dict[str, Any]:
-        """Return a transaction."""
-        return {"request": []}
+    def begin(self) -> OpenTransaction:
+        return OpenTransaction()
 
-    def step(self, txn: dict[str, Any], part: list[Any]) -> None:
-        """Take a micro-operation; here nothing is done before the commit."""
-        txn["request"].append(part)
+    def step(self, txn: OpenTransaction, part: Part) -> None:
+        """Take the next part of a transaction."""
+        txn.deferred.append(part)
 
-    def commit(self, txn: dict[str, Any]) -> list[Any] | None:
-        """Return the answer; None where the transaction is aborted."""
-        return [self.apply(self.values, *part) for part in txn["request"]]
+    def commit(self, txn: OpenTransaction) -> list[Part] | None:
+        """Return the answer, or None if the transaction aborts."""
+        return [self.apply(self.values, *part) for part in txn.deferred]
 
-    def apply(self, values: dict[Any, Any], f: str, key: Any, value: Any) -> list[Any]:
-        """Do a micro-operation on a table of values."""
+    def apply(self, values: Values, f: str, key: int, value: Any) -> Part:
+        """Run one part on `values`, and return its answer."""
         if f == "r":
             return [f, key, values.get(key)]
-        values[key] = [*(values.get(key) or []), value] if f == "append" else value
+        if f == "append":
+            values[key] = [*values.get(key, []), value]  # A new list: snapshots and answers share the old one.
+        else:
+            values[key] = value
         return [f, key, value]
 
 
 class Snapshot(Serial):
-    """Reads a snapshot from the transaction's start. The first of two concurrent writers wins."""
+    """Snapshot isolation: reads see the transaction's start. The first of two concurrent writers to commit wins."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.clock, self.written = 0, defaultdict(int)
+        self.version = 0
+        self.version_by_key: dict[int, int] = defaultdict(int)
 
-    def begin(self) -> dict[str, Any]:
-        return {"view": dict(self.values), "begun": self.clock, "done": [], "writes": {}}
+    def begin(self) -> OpenTransaction:
+        return OpenTransaction(snapshot=dict(self.values), snapshot_version=self.version)
 
-    def step(self, txn: dict[str, Any], part: list[Any]) -> None:
-        txn["done"].append(self.apply(txn["view"], *part))
-        if part[0] != "r":
-            txn["writes"][part[1]] = txn["view"][part[1]]
+    def step(self, txn: OpenTransaction, part: Part) -> None:
+        txn.answer.append(self.apply(txn.snapshot, *part))
 
-    def commit(self, txn: dict[str, Any]) -> list[Any] | None:
-        if any(self.written[key] > txn["begun"] for key in txn["writes"]):
+    def commit(self, txn: OpenTransaction) -> list[Part] | None:
+        written_keys = [key for f, key, _value in txn.answer if f != "r"]
+        if any(self.version_by_key[key] > txn.snapshot_version for key in written_keys):
             return None
-        if txn["writes"]:
-            self.clock += 1
-            self.values |= txn["writes"]
-            self.written |= dict.fromkeys(txn["writes"], self.clock)
-        return txn["done"]
+
+        self.version += 1
+        for key in written_keys:
+            self.values[key] = txn.snapshot[key]
+            self.version_by_key[key] = self.version
+        return txn.answer
 
 
 class Committed(Serial):
-    """Reads the latest committed value, and buffers writes until the commit."""
+    """Read committed: reads see the latest commits, and writes wait for their own commit."""
 
-    def begin(self) -> dict[str, Any]:
-        return {"done": [], "writes": []}
+    def step(self, txn: OpenTransaction, part: Part) -> None:
+        f, _key, _value = part
+        if f == "r":
+            view = dict(self.values)
+            for write in txn.deferred:
+                self.apply(view, *write)
+            txn.answer.append(self.apply(view, *part))
+        else:
+            txn.deferred.append(part)
+            txn.answer.append(part)
 
-    def step(self, txn: dict[str, Any], part: list[Any]) -> None:
-        if part[0] != "r":
-            txn["writes"].append(part)
-            txn["done"].append(part)
-            return
-        view = dict(self.values)
-        for write in txn["writes"]:
-            self.apply(view, *write)
-        txn["done"].append(self.apply(view, *part))
-
-    def commit(self, txn: dict[str, Any]) -> list[Any] | None:
-        for write in txn["writes"]:
+    def commit(self, txn: OpenTransaction) -> list[Part] | None:
+        for write in txn.deferred:
             self.apply(self.values, *write)
-        return txn["done"]
+        return txn.answer
 
 
 class Generator:
@@ -95,30 +120,36 @@ class Generator:
     def __init__(self, kind: str, random: Random, keys: int = KEYS) -> None:
         self.write = "append" if kind == "list-append" else "w"
         self.random = random
-        self.keys, self.next_key = list(range(keys)), keys
+        self.keys = list(range(keys))
+        self.next_key = keys
         self.written: dict[int, int] = defaultdict(int)
 
-    def txn(self) -> list[list[Any]]:
+    def txn(self) -> list[Part]:
         return [self.part() for _ in range(self.random.randint(1, MAX_TXN_LENGTH))]
 
-    def part(self) -> list[Any]:
+    def part(self) -> Part:
         index = self.random.randrange(len(self.keys))
         key = self.keys[index]
         if self.random.random() < 0.5:
             return ["r", key, None]
         self.written[key] += 1
         if self.written[key] >= MAX_WRITES_PER_KEY:
-            self.keys[index], self.next_key = self.next_key, self.next_key + 1
+            self.keys[index] = self.next_key
+            self.next_key += 1
         return [self.write, key, self.written[key]]
 
 
 class _Running(NamedTuple):
-    request: list[list[Any]]
-    remaining: Iterator[list[Any]]
-    state: dict[str, Any]
+    """The transaction that a client is in."""
+
+    request: list[Part]
+    remaining: Iterator[Part]
+    txn: OpenTransaction
 
 
 class _Rows:
+    """The rows of a history, 1 ms apart."""
+
     def __init__(self) -> None:
         self.rows: list[Operation] = []
 
@@ -130,10 +161,11 @@ class _Rows:
 
 
 def history(
-    store: Any, kind: str, random: Random, *, count: int, clients: int = 5, unanswered: float = 0.0, keys: int = KEYS
+    store: Serial, kind: str, random: Random, *, count: int, clients: int = 5, unanswered: float = 0.0, keys: int = KEYS
 ) -> Recording:
-    """Interleave the steps of the clients' transactions at random. Some get no answer."""
-    generator, rows = Generator(kind, random, keys), _Rows()
+    """Run `count` transactions and interleave their steps at random. The share `unanswered` gets no answer."""
+    generator = Generator(kind, random, keys)
+    rows = _Rows()
     running: dict[int, _Running] = {}
     processes = list(range(clients))
     started = 0
@@ -151,20 +183,40 @@ def history(
             store.step(txn, part)
             continue
         del running[client]
-        is_lost = random.random() < unanswered
-        answer = store.commit(txn) if not is_lost or random.random() < 0.5 else None
-        if is_lost:
+        if random.random() < unanswered:
+            if random.random() < 0.5:  # Only the answer was lost.
+                store.commit(txn)
             rows.add(processes[client], "info", request)
-            processes[client] += clients
+            processes[client] += clients  # As in Jepsen, the client goes on as a new process.
+            continue
+
+        answer = store.commit(txn)
+        if answer is None:
+            rows.add(processes[client], "fail", request)
         else:
-            rows.add(processes[client], "fail" if answer is None else "ok", request if answer is None else answer)
+            rows.add(processes[client], "ok", answer)
     return Recording(declare(Path("history"), rows.rows), rows.rows)
 
 
 PART = re.compile(
-    r"\+(?P<list>[a-z])(?P<element>\d+)|(?P<read>[a-z])\[(?P<elements>[\d,]*)\]"
-    r"|(?P<set>[a-z]):=(?P<value>\d+)|(?P<got>[a-z])=(?P<answer>\w+)"
+    r"""
+      \+(?P<list>[a-z])(?P<element>\d+)         # +x1
+    | (?P<read>[a-z])\[(?P<elements>[\d,]*)\]   # x[1,2]
+    | (?P<set>[a-z]):=(?P<value>\d+)            # x:=1
+    | (?P<got>[a-z])=(?P<answer>\w+)            # x=1
+    """,
+    re.VERBOSE,
 )
+
+
+class _Parsed(NamedTuple):
+    """One transaction in the notation of `parse_history`."""
+
+    process: int
+    request: list[Part]
+    outcome: str
+    answer: list[Part]
+    ends_late: bool
 
 
 def parse_history(story: str) -> Recording:
@@ -176,23 +228,34 @@ def parse_history(story: str) -> Recording:
     2*:     process 2 is also concurrent with the transactions after the next ";"
     """
     rows = _Rows()
-    late: list[tuple[int, str, Any]] = []
-    for row in story.split(";"):
-        ended, late = late, []
-        for each in row.split("|"):
-            head, _, text = each.partition(":")
-            process, _, outcome = head.strip().partition(" ")
-            parts = [_part(match) for match in PART.finditer(text)]
-            request = [[f, key, None if f == "r" else value] for f, key, value in parts]
-            number = int(process.removesuffix("*"))
-            rows.add(number, "invoke", request)
-            (late if process.endswith("*") else ended).append((number, outcome or "ok", request if outcome else parts))
-        for done in ended:
-            rows.add(*done)
+    still_open: list[_Parsed] = []
+    for group in story.split(";"):
+        concurrent = [_transaction(text) for text in group.split("|")]
+        for txn in concurrent:
+            rows.add(txn.process, "invoke", txn.request)
+
+        ending = still_open + [txn for txn in concurrent if not txn.ends_late]
+        for txn in ending:
+            rows.add(txn.process, txn.outcome, txn.answer)
+        still_open = [txn for txn in concurrent if txn.ends_late]
     return Recording(declare(Path("story"), rows.rows), rows.rows)
 
 
-def _part(match: re.Match[str]) -> list[Any]:
+def _transaction(text: str) -> _Parsed:
+    head, _, body = text.partition(":")
+    process, _, outcome = head.strip().partition(" ")
+    parts = [_part(match) for match in PART.finditer(body)]
+    request = [[f, key, None if f == "r" else value] for f, key, value in parts]
+    return _Parsed(
+        process=int(process.removesuffix("*")),
+        request=request,
+        outcome=outcome or "ok",
+        answer=request if outcome else parts,
+        ends_late=process.endswith("*"),
+    )
+
+
+def _part(match: re.Match[str]) -> Part:
     if match["list"]:
         return ["append", match["list"], int(match["element"])]
     if match["read"]:
