@@ -1,4 +1,8 @@
-"""Files with `[system.services]`: their default faults, and the errors that the loader finds."""
+"""Files with `[system.services]`: their default faults, and the errors that the loader finds.
+
+Most tests change the example `SHOP`. Its programs api, relay and worker use the servers db and broker. A
+placeholder such as `{db:5432}` stands for the address of a service.
+"""
 
 import re
 from contextlib import suppress

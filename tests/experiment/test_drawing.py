@@ -1,4 +1,8 @@
-"""The chart of a fault schedule."""
+"""The chart of a fault schedule.
+
+Each fault has a bar. In ASCII, `#` says that it is active, `~` that this depends on a random time, and `.` that it
+waits for a trigger. The fixture `catalogue`, in `conftest.py`, has toy patterns and faults.
+"""
 
 import pytest
 

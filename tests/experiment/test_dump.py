@@ -1,4 +1,9 @@
-"""Experiments and durations survive a round trip through TOML."""
+"""Experiments and durations survive a round trip through TOML.
+
+The constants are Hypothesis strategies for the parts of a valid file. `EXPERIMENTS` puts them together.
+
+The fixture `catalogue`, in `conftest.py`, has toy patterns and faults.
+"""
 
 import pytest
 from hypothesis import given, settings
@@ -56,56 +61,47 @@ ANYTHING = st.recursive(
 STEPS = st.fixed_dictionaries(
     {"node": st.just("n1"), "f": st.just("who-leads"), "at": SHORT}, optional={"value": ANYTHING}
 )
+
+
+def some_of(**keys):
+    """Return a strategy for tables that have any subset of these keys."""
+    return st.fixed_dictionaries({}, optional=keys)
+
+
+def with_nodes_for_roles(system):
+    """If a system places its roles, give it exactly the nodes that they name."""
+    if "roles" in system:
+        return system | {"nodes": ["n1", "n2"]}
+    return system
+
+
+SYSTEMS = st.fixed_dictionaries(
+    {"pattern": st.just("toy-election")},
+    optional={
+        "nodes": st.sampled_from([5, ["n1", "n2", "node-3"]]),
+        "broken": st.just("forgets-votes"),
+        "roles": st.just({"voter": ["n1", "n2"]}),
+        "options": some_of(heartbeat=DURATIONS, pauses=st.lists(DURATIONS, max_size=2), mode=st.just("fast")),
+    },
+).map(with_nodes_for_roles)
+LINKS = st.fixed_dictionaries({"from": st.just("n1"), "loss": st.just(0.5)}, optional={"latency": LATENCIES})
+THRESHOLDS = st.just([{"metric": "availability", "side": "n1", "min": 0.95}])
+
 EXPERIMENTS = st.fixed_dictionaries(
     {
         "name": st.from_regex(r"[a-z][a-z0-9-]{0,8}", fullmatch=True),
         "duration": st.sampled_from(["5s", "2m"]),
-        "system": st.fixed_dictionaries(
-            {"pattern": st.just("toy-election")},
-            optional={
-                "nodes": st.sampled_from([5, ["n1", "n2", "node-3"]]),
-                "broken": st.just("forgets-votes"),
-                "roles": st.just({"voter": ["n1", "n2"]}),
-                "options": st.fixed_dictionaries(
-                    {},
-                    optional={
-                        "heartbeat": DURATIONS,
-                        "pauses": st.lists(DURATIONS, max_size=2),
-                        "mode": st.just("fast"),
-                    },
-                ),
-            },
-        ).map(lambda system: system | ({"nodes": ["n1", "n2"]} if "roles" in system else {})),
+        "system": SYSTEMS,
     },
     optional={
         "description": st.text(max_size=20),
         "seed": st.integers(0, 2**63 - 1),
         "grace": DURATIONS,
-        "network": st.fixed_dictionaries(
-            {},
-            optional={
-                "latency": LATENCIES,
-                "loss": st.floats(0, 1),
-                "links": st.lists(
-                    st.fixed_dictionaries(
-                        {"from": st.just("n1"), "loss": st.just(0.5)}, optional={"latency": LATENCIES}
-                    ),
-                    max_size=2,
-                ),
-            },
-        ),
+        "network": some_of(latency=LATENCIES, loss=st.floats(0, 1), links=st.lists(LINKS, max_size=2)),
         "disk": st.fixed_dictionaries({"sync": DURATIONS}),
-        "workload": st.fixed_dictionaries(
-            {}, optional={"clients": st.integers(1, 9), "script": st.lists(STEPS, max_size=2)}
-        ),
+        "workload": some_of(clients=st.integers(1, 9), script=st.lists(STEPS, max_size=2)),
         "faults": st.lists(CRASHES | DELAYS | PARTITIONS, max_size=3),
-        "expect": st.fixed_dictionaries(
-            {},
-            optional={
-                "checks": st.just(["progress"]),
-                "thresholds": st.just([{"metric": "availability", "side": "n1", "min": 0.95}]),
-            },
-        ),
+        "expect": some_of(checks=st.just(["progress"]), thresholds=THRESHOLDS),
     },
 )
 

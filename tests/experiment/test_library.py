@@ -8,6 +8,7 @@ from chaosctl.experiment import library
 
 @pytest.fixture(autouse=True)
 def built_in(tmp_path, monkeypatch):
+    """Replace the built-in experiments with four empty files, return their folder, and work in `empty`."""
     root = tmp_path / "built_in"
     for name in ("raft-election/leader-crash", "raft-election/split", "paxos/split", "paxos/dueling"):
         (root / name).parent.mkdir(parents=True, exist_ok=True)

@@ -1,11 +1,14 @@
-"""Loading valid and invalid files. The exact error messages are tested in test_worst_files.py."""
+"""Loading valid and invalid files. The exact error messages are tested in test_worst_files.py.
+
+The fixture `catalogue`, in `conftest.py`, has toy patterns and faults. `real_catalogue()` has the built-in ones.
+"""
 
 import pytest
 import tomli
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.catalogue import catalogue
+from chaosctl.catalogue import catalogue as real_catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml import MAX_FILE_BYTES
@@ -49,6 +52,7 @@ groups = [["leader", "random"], ["rest"]]
 
 
 def errors_in(text, catalogue, **options):
+    """Return the diagnostics of a file that must not load."""
     with pytest.raises(BadInput) as raised:
         load(text, catalogue, **options)
     return raised.value.diagnostics
@@ -101,7 +105,7 @@ def test_misspelt_pattern_hides_no_option_error(catalogue):
 )
 def test_unworkable_options_are_rejected(pattern, system, workload, path):
     text = HEAD.replace("toy-election", pattern) + f"options = {{ {system} }}\n[workload]\n{workload}\n"
-    assert [diagnostic.path for diagnostic in errors_in(text, catalogue())] == [path]
+    assert [diagnostic.path for diagnostic in errors_in(text, real_catalogue())] == [path]
 
 
 def test_invalid_nodes_cause_no_target_errors(catalogue):
@@ -233,6 +237,7 @@ def test_errors_in_damaged_files_point_to_existing_lines(cut, insert, catalogue)
 
 
 def dotted(path):
+    """Write the path ("faults", 0, "at") as `faults[0].at`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).lstrip(".")
 
 
@@ -245,16 +250,16 @@ def valid_toml(value):
 def test_reversed_range_is_rejected():
     text = 'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n[system.options]\nelection_timeout_max = "1ms"\n'
     with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
-        load(text, catalogue())
+        load(text, real_catalogue())
 
 
 def test_unknown_event_gets_a_hint():
     fault = '[[faults]]\nkind = "crash"\ntarget = "random"\nwhen = { event = "became_leadr" }'
     with pytest.raises(BadInput, match=r'raft has no event "became_leadr"\. Did you mean "became_leader"\?'):
-        load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', catalogue())
+        load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', real_catalogue())
 
 
 def test_unknown_point_gets_a_hint():
     fault = '[[faults]]\nkind = "crash"\nwhen = { point = "voter.votes:pre" }'
     with pytest.raises(BadInput, match=r'unknown point "voter.votes"\. Did you mean "voter.vote"\?'):
-        load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', catalogue())
+        load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', real_catalogue())

@@ -1,4 +1,7 @@
-"""`--set` overrides keys of the file."""
+"""`--set` overrides keys of the file.
+
+The fixture `catalogue`, in `conftest.py`, has toy patterns and faults.
+"""
 
 import pytest
 

@@ -14,6 +14,7 @@ faults = [{ kind = "partition", shape = "bridge" }]
 
 
 def threshold(metric, **bounds):
+    """Load `RAFT` with one threshold, and return that. The values are TOML, so strings carry their quotes."""
     lines = [f"{key} = {value}" for key, value in bounds.items()]
     text = "\n".join([RAFT, "[[expect.thresholds]]", f'metric = "{metric}"', *lines])
     return load(text, catalogue()).expect.thresholds[0]

@@ -1,4 +1,7 @@
-"""The span of each key and value covers exactly its text."""
+"""The span of each key and value covers exactly its text.
+
+A span is a line, a column (both from 1) and a width. A path names a value: ("list", 1, "x") is `list[1].x`.
+"""
 
 import pytest
 import tomli
@@ -41,15 +44,21 @@ z = 5
 
 
 def leaves(value, path=()):
-    if isinstance(value, dict | list):
-        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
+    """Yield (path, value) for everything in `value` that is neither a table nor a list."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
             yield from leaves(inner, (*path, key))
+    elif isinstance(value, list):
+        for index, inner in enumerate(value):
+            yield from leaves(inner, (*path, index))
     else:
         yield path, value
 
 
 def text_at(text, span):
-    return text.split("\n")[span.line - 1][span.column - 1 : span.column - 1 + span.width]
+    line = text.split("\n")[span.line - 1]
+    start = span.column - 1
+    return line[start : start + span.width]
 
 
 def test_values_are_located_in_tricky_syntax():

@@ -1,4 +1,8 @@
-"""A file of trials takes its system from the application's file, and nothing that would hide a failure."""
+"""A file of trials takes its system from the application's file, and nothing that would hide a failure.
+
+A trial sends one request, and injects a fault at one of its messages. The application `SHOP` expects to fail. In
+the expected errors, `:2:` is a line of `TRIAL`.
+"""
 
 import shutil
 from pathlib import Path

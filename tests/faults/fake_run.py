@@ -1,4 +1,15 @@
-"""A fake run for tests of faults: a manual clock, nodes that are only names, and the real network."""
+"""A fake run for tests of faults: a manual clock, nodes that are only names, and the real network.
+
+    run = FakeRun({"kind": "pause", "target": "n1", "at": "1s", "duration": "2s"}).end()
+    assert run.calls == [(1, "pause", "n1"), (3, "resume", "n1")]   # What was done to nodes.
+    assert run.history() == [(1, "applied"), (3, "healed")]         # What was recorded.
+
+Each recorded row has a phase: "armed" (the fault waits at a point), "applied", "healed", or "never" (it did not
+start). `touched`, in a healed row, counts the messages or nodes that the fault affected.
+
+By default there are five nodes. All are voters, n1 is the manager, and n3 to n5 are acceptors. Client c1 belongs to
+n1, c2 to n2, and so on. Every message has 100 bytes and takes 1 ms.
+"""
 
 import heapq
 from collections.abc import Callable
@@ -105,9 +116,13 @@ class FakeControl:
         self.released += self.network.remove_effect(effect, self._now_ns)
 
     def home(self, name: str) -> str | None:
+        """Return the node on whose side of a partition a node or client is."""
         if name in self.nodes:
             return name
-        return self.nodes[(int(name[1:]) - 1) % len(self.nodes)] if name.startswith("c") else None
+        if not name.startswith("c"):
+            return None
+        client_index = int(name.removeprefix("c")) - 1
+        return self.nodes[client_index % len(self.nodes)]
 
     def _log_call(self, *call: Any) -> None:
         self.calls.append((self._now_ns / S, *call))
@@ -127,7 +142,7 @@ class FakeRun:
         self.control.servers = servers
         self.rows: list[FaultRow] = []
         self.calls = self.control.calls
-        self.calls_when_recorded: list[int] = []
+        self.calls_when_recorded: list[int] = []  # For each row, how many calls came before it.
         self.schedule = Schedule([fault(**table) for table in faults], self.control, self._record, WORKLOAD_END * S)
         self._numbers = count(1)
         self.control.on_start = self.schedule.saw_start

@@ -1,4 +1,7 @@
-"""Validation and duration of each kind of fault."""
+"""Validation and duration of each kind of fault.
+
+`fault(kind, **keys)` validates the keys of one `[[faults]]` table, as loading a file does.
+"""
 
 from typing import Any
 

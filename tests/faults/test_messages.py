@@ -1,4 +1,8 @@
-"""Faults of messages: which ones they affect, and what is counted."""
+"""Faults of messages: which ones they affect, and what is counted.
+
+`fake_run.py` explains `FakeRun` and what it records. `ends` describes a message as (source, destination) or
+(source, destination, type). The default type is "accept".
+"""
 
 from typing import Any
 
@@ -11,6 +15,7 @@ LOSS = {"kind": "loss"}
 
 
 def lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
+    """Send the messages in order, and return for each whether it was lost."""
     return [run.send(*ends).dropped == "loss" for ends in sent]
 
 

@@ -1,4 +1,11 @@
-"""Crash, pause, clock, disk and operator faults, alone and overlapping."""
+"""Crash, pause, clock, disk and operator faults, alone and overlapping.
+
+`fake_run.py` explains `FakeRun` and what it records. The entries of `run.calls` have these shapes:
+
+    (seconds, "crash", node)                          likewise "pause", "resume" and "cut_power"
+    (seconds, "restart", node, disk mode, lost syncs)
+    (seconds, "send", node, control message)
+"""
 
 from typing import Any
 
@@ -23,6 +30,7 @@ def bodies(run: FakeRun) -> list[Message]:
 
 
 def affected(run: FakeRun) -> dict[str, int]:
+    """Return how many nodes each fault affected, by its name."""
     return {row.name: row.touched for row in run.rows if row.phase == "healed"}
 
 
@@ -94,8 +102,9 @@ def test_operator_command_goes_once_to_each_running_node() -> None:
 
 def test_clock_is_reset_when_the_fault_ends() -> None:
     run = FakeRun({**CLOCK, "offset": "-5s", "drift": 0.1, "duration": "2s"}).end()
-    wrong, right = {"offset": -5.0, "rate": 1.1}, {"offset": 0.0, "rate": 1.0}
-    assert run.calls == [(0, "send", "n2", Clock(**wrong)), (2, "send", "n2", Clock(**right))]
+    wrong = Clock(offset=-5.0, rate=1.1)
+    right = Clock(offset=0.0, rate=1.0)
+    assert run.calls == [(0, "send", "n2", wrong), (2, "send", "n2", right)]
 
 
 def test_clock_offsets_add_and_rates_multiply() -> None:
@@ -112,13 +121,13 @@ def test_clock_offsets_add_and_rates_multiply() -> None:
 def test_restarted_node_keeps_the_offset_of_an_earlier_drift() -> None:
     run = FakeRun({**CLOCK, "drift": 0.5, "duration": "2s"}, {**CLOCK, "drift": -0.5, "at": "4s", "duration": "1s"})
     run.at(5.5).control.start("n2")
-    assert run.calls[-1][3] == Clock(offset=0, rate=1, drifted=0.5)
+    assert run.calls[-1] == (5.5, "send", "n2", Clock(offset=0, rate=1, drifted=0.5))
 
 
 def test_clock_fault_survives_a_crash() -> None:
     run = FakeRun({**CLOCK, "offset": "9s"}, {**CRASH, "target": "n2", "at": "1s", "restart_after": "1s"}).at(3)
     assert actions(run) == ["0 send n2", "1 crash n2", "2 restart n2", "2 send n2"]
-    assert run.calls[-1][3].offset == 9.0
+    assert bodies(run)[-1].offset == 9.0
 
 
 def test_clock_fault_survives_an_exit() -> None:

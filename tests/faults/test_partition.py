@@ -1,4 +1,8 @@
-"""Partitions: the links that each shape blocks, the sides of clients, and the recorded groups."""
+"""Partitions: the links that each shape blocks, the sides of clients, and the recorded groups.
+
+A link is one direction between two nodes: (source, destination). `fake_run.py` explains `FakeRun` and what it
+records.
+"""
 
 from collections.abc import Container
 from itertools import permutations, product

@@ -1,4 +1,11 @@
-"""Faults at named points. The schedule arms a point in advance, and applies the fault when a node reaches it."""
+"""Faults at named points. The schedule arms a point in advance, and applies the fault when a node reaches it.
+
+A point is a place in the code of a role. "n2/voter.vote:pre#3" is the moment before the voter on n2 makes its call
+named "vote" for the third time. Arming tells a node what to do there: crash, stall, or only report.
+
+`fake_run.py` explains `FakeRun` and what it records. `schedule.saw_point(node, point, nth)` stands in for a node's
+report.
+"""
 
 from typing import Any, NamedTuple
 
@@ -10,6 +17,7 @@ POINT = "voter.vote:pre"
 
 
 def crash(point: str, **keys: Any) -> dict[str, Any]:
+    """Return the table of a crash at `point`. The keys `node` and `nth` go into its trigger."""
     when = {"point": point} | {key: keys.pop(key) for key in ("node", "nth") if key in keys}
     return {"kind": "crash", "when": when, **keys}
 
@@ -23,6 +31,7 @@ class Armed(NamedTuple):
 
 
 def armed(run: FakeRun) -> list[Armed]:
+    """Return the points that the schedule has armed so far, in order."""
     return [Armed(*arguments) for _, method, *arguments in run.calls if method == "arm"]
 
 

@@ -1,4 +1,8 @@
-"""The fault schedule: start and end times, triggers, sequences, and faults that never start."""
+"""The fault schedule: start and end times, triggers, sequences, and faults that never start.
+
+Each dict is a `[[faults]]` table. A trigger is its `when` or `until`. `run.history()` lists what happened to the
+faults as (seconds, phase). `fake_run.py` explains `FakeRun` and what it records.
+"""
 
 from itertools import pairwise
 
@@ -214,10 +218,10 @@ def test_occurrences_are_numbered_across_faults() -> None:
     run = FakeRun(
         {**PAUSE, "every": "5s", "count": 2, "duration": "1s"}, {**ISOLATE_LEADER, "groups": [["n2"]], "at": "2s"}
     ).end()
-    numbers = {(row.name, row.occurrence): [] for row in run.rows}
+    phases = {(row.name, row.occurrence): [] for row in run.rows}
     for row in run.rows:
-        numbers[row.name, row.occurrence].append(row.phase)
-    assert numbers == {key: ["applied", "healed"] for key in [("pause", 0), ("partition", 1), ("pause", 2)]}
+        phases[row.name, row.occurrence].append(row.phase)
+    assert phases == {key: ["applied", "healed"] for key in [("pause", 0), ("partition", 1), ("pause", 2)]}
 
 
 def test_unnamed_faults_get_unique_names() -> None:

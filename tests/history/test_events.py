@@ -1,4 +1,7 @@
-"""Events are read as types, and those types fit what the built-in patterns emit."""
+"""Events are read as types, and those types fit what the built-in patterns emit.
+
+`tests/checkers/stories.py` explains `Story` and the notation of events.
+"""
 
 import importlib
 import pkgutil

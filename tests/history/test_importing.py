@@ -1,4 +1,9 @@
-"""Importing EDN, Jepsen logs and JSON, and the errors for invalid files."""
+"""Importing EDN, Jepsen logs and JSON, and the errors for invalid files.
+
+EDN is Clojure's data notation, in which Jepsen stores histories. An operation has two rows: its "invoke", and its
+completion as "ok", "fail" or "info" (indeterminate). `f` is its name. The nemesis is the process that injects
+faults.
+"""
 
 import gzip
 
@@ -44,6 +49,7 @@ def read(tmp_path):
 
 
 def rows(imported):
+    """Return the imported rows as (process, type, f, value)."""
     return [(row.process, row.type, row.f, row.value) for row in imported.recording.operations]
 
 
@@ -110,11 +116,16 @@ def test_a_store_with_keys_begins_with_empty_texts(read):
 
 @pytest.mark.parametrize("process", ['"reader"', ":reader", "1.0", "true", "nil", ""])
 def test_every_process_but_the_nemesis_is_a_client(read, process):
-    row = "{{:process {} :type {} :f :read :value {}}}\n" if process else "{{{}:type {} :f :read :value {}}}\n"
-    imported = read(EDN + row.format(process, ":invoke", "nil") + row.format(process, ":ok", 7))
-    assert [(each.type, each.value) for each in imported.recording.operations[-2:]] == [("invoke", None), ("ok", 7)]
+    field = f":process {process} " if process else ""
+    invocation = f"{{{field}:type :invoke :f :read :value nil}}\n"
+    completion = f"{{{field}:type :ok :f :read :value 7}}\n"
+    imported = read(EDN + invocation + completion)
+
     invoked, completed = imported.recording.operations[-2:]
-    assert invoked.process == completed.process not in (0, 1)
+    assert (invoked.type, invoked.value) == ("invoke", None)
+    assert (completed.type, completed.value) == ("ok", 7)
+    assert invoked.process == completed.process
+    assert invoked.process not in (0, 1)  # The processes of EDN.
     assert imported.recording.faults == []
 
 

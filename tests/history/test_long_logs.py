@@ -1,4 +1,7 @@
-"""The logs of long runs: compressed, readable after a kill, safe to open, and never in memory as a whole."""
+"""The logs of long runs: compressed, readable after a kill, safe to open, and never in memory as a whole.
+
+Each flush appends a complete gzip member to a log. A log is torn if it ends inside a member.
+"""
 
 import gzip
 import subprocess

@@ -1,4 +1,7 @@
-"""Finding and reading stored runs, including truncated and invalid ones."""
+"""Finding and reading stored runs, including truncated and invalid ones.
+
+A run is stored in the folder `results/<experiment>/<time>-<seed>`. Here `tmp_path` stands for `results`.
+"""
 
 import os
 
@@ -17,6 +20,7 @@ DECLARED = declare(nodes=2, placement={"voter": ("n1",)})
 
 
 def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", **overrides):
+    """Store three operations, an event and a message, and return the folder. `overrides` go into run.json."""
     path = folder.create(results, experiment, seed, started)
     recorder = Recorder.to_folder(path)
     for index in range(3):
@@ -31,10 +35,12 @@ def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", *
 
 @pytest.fixture
 def run(tmp_path):
+    """The folder of a valid run."""
     return write_run(tmp_path)
 
 
 def read_error(path):
+    """Return the only diagnostic that reading the run at `path` raises."""
     with pytest.raises(BadInput) as raised:
         list(read_run(path).recording.messages())
     [found] = raised.value.diagnostics

@@ -1,4 +1,7 @@
-"""The recorder: buffering, duplicate events, bounded memory, and write errors."""
+"""The recorder: buffering, duplicate events, bounded memory, and write errors.
+
+The ID of an event is "node/incarnation/number". A restarted node may resend an event, with the same ID.
+"""
 
 import errno
 import os
@@ -20,6 +23,7 @@ DECLARED = declare(nodes=1)
 
 @pytest.fixture(params=["memory", "folder"])
 def make_recorder(request, tmp_path):
+    """Run a test twice: with a recorder in memory, and with one that writes to a folder."""
     return Recorder.in_memory if request.param == "memory" else partial(Recorder.to_folder, tmp_path)
 
 

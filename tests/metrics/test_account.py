@@ -1,4 +1,10 @@
-"""Metrics of a split brain, from a run written by hand."""
+"""Metrics of a split brain, from a run written by hand.
+
+Both sides of the split pay out of one account. `place` is the position that a node gave an entry, so two entries
+with one place conflict. The final statement lists the surviving entries as [number, signed amount].
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 from chaosctl.metrics import measure_all
 from tests.metrics.written import FINAL_READ_MS, Written

@@ -1,4 +1,11 @@
-"""Availability, latency, throughput and outages in scenarios whose right answer follows from arithmetic."""
+"""Availability, latency, throughput and outages in scenarios whose right answer follows from arithmetic.
+
+In an open loop, operations are due at a fixed `rate`. In a closed loop, each client sends its next operation when
+the last one has ended.
+
+The fixture `simulate`, in `tests/conftest.py`, runs a whole experiment in virtual time.
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 import pytest
 
@@ -13,6 +20,7 @@ OUTAGE = "fail:temporarily-unavailable"
 
 
 def experiment(faults, workload='rate = 100, timeout = "100ms"', pattern="single", nodes=1):
+    """Return the TOML of an experiment of 4 s. `CRASH` and `PAUSE` each stop n1 for half of that time."""
     return f"""
 name = "arithmetic"
 duration = "4s"

@@ -1,10 +1,14 @@
-"""Messages and syncs per operation, counted by hand."""
+"""Messages and syncs per operation, counted by hand.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 from chaosctl.metrics import measure_all
 from tests.metrics.written import FINAL_READ_MS, Written
 
 
 def by_phase(run, name):
+    """Return the value of a metric in each phase."""
     return {row.phase: row.value for row in measure_all(run.recording).values_of(name)}
 
 

@@ -1,4 +1,10 @@
-"""Metrics of failure detectors, on recordings small enough to check by hand."""
+"""Metrics of failure detectors, on recordings small enough to check by hand.
+
+A mistake is a suspicion of a running node. Query accuracy is the share of that node's uptime in which it is
+trusted.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 import pytest
 

@@ -1,4 +1,10 @@
-"""Metrics of failover, elections, consensus and transaction outcomes."""
+"""Metrics of failover, elections, consensus and transaction outcomes.
+
+A takeover lasts from the fault that stops a leader until the next leader is elected. An interval that is still open
+at the end of the run gives a lower bound.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 import pytest
 
@@ -25,6 +31,7 @@ def with_leaders(*terms, **declared):
 
 
 def with_crash(run, at_ms=CRASH_MS, node="n1", until_ms=3000):
+    """Add a crash to `run`: both the fault and the runner's report that it killed the node."""
     run.event(at_ms, node, "killed", role="runner", incarnation=0)
     run.recording.events[-1].fields = {"incarnation": 0}
     run.recording.events.sort(key=lambda event: event.time)
@@ -49,7 +56,9 @@ def test_no_takeover_if_the_leader_outlasts_its_pause():
 
 
 def test_longest_takeover_counts_and_all_are_listed():
-    run = with_crash(with_crash(with_leaders((1200, "n2", 2), (5900, "n3", 3)), 1000, until_ms=1500), 5000, "n2", 6000)
+    run = with_leaders((1200, "n2", 2), (5900, "n3", 3))
+    run = with_crash(run, at_ms=1000, node="n1", until_ms=1500)
+    run = with_crash(run, at_ms=5000, node="n2", until_ms=6000)
     row = measured(run, "takeover-time")
     assert (row.value, row.samples) == (pytest.approx(0.9), 2)
     assert [each["seconds"] for each in row.extra["each"]] == [pytest.approx(0.2), pytest.approx(0.9)]
@@ -118,6 +127,7 @@ def test_a_pattern_without_a_leader_has_no_metrics_of_leaders():
 
 
 def paxos(*events, **declared):
+    """Return a run of Paxos for one value. Events are (time in ms, node, name, ballot)."""
     run = Written(leader_event=None, **declared)
     for at_ms, node, event, ballot in events:
         run.event(at_ms, node, event, role="acceptor", slot=0, ballot=ballot, value="a")
@@ -132,6 +142,7 @@ DUEL = (
     (50, "n2", "accepted", [2, "n2"]),
     (60, "n2", "chosen_seen", [2, "n2"]),
 )
+"""Ballot 2 displaces ballot 1. Its second acceptance, at 50 ms, completes the quorum."""
 
 
 def test_a_belief_is_premature_before_a_quorum_has_accepted():
@@ -146,6 +157,7 @@ def test_a_ballot_without_a_decision_is_wasted():
 
 
 def participants(*events):
+    """Return a run of transactions. Events are (time in ms, node, name, transaction ID)."""
     run = Written()
     for at_ms, node, event, gid in events:
         run.event(at_ms, node, event, role="resource-manager", gid=gid, effects={})
@@ -191,7 +203,8 @@ def causes(run):
 def test_abort_cause_comes_from_the_decision_or_else_the_first_abort(events, cause):
     run = Written().event(5, "n1", "decided", gid="other", decision="commit")
     for event, decision, why in events:
-        run.event(10, "n1", event, gid="g", decision=decision, **({} if why is None else {"cause": why}))
+        fields = {} if why is None else {"cause": why}
+        run.event(10, "n1", event, gid="g", decision=decision, **fields)
     assert causes(run) == ({cause: 0.5} if cause else {})
 
 

@@ -1,4 +1,7 @@
-"""Splitting a run into phases, and its nodes into the sides of a partition."""
+"""Splitting a run into phases, and its nodes into the sides of a partition.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms. `Phases` takes and returns ns.
+"""
 
 import pytest
 

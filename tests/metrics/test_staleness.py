@@ -1,4 +1,9 @@
-"""Consistency metrics of replicated stores, on histories small enough to check by hand."""
+"""Consistency metrics of replicated stores, on histories small enough to check by hand.
+
+Siblings are concurrent values that one read returns together.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 import pytest
 
@@ -7,20 +12,22 @@ from tests.metrics.written import FINAL_READ_MS, Written
 
 
 class Store(Written):
+    """A run on one key: `write(0, 1).read(20, 1)` writes 1 at 0 ms and reads it at 20 ms. Each takes 10 ms."""
+
     def __init__(self):
         super().__init__(workload="key-value")
 
-    def call(self, *args, **others):
-        super().call(*args, **others)
+    def call(self, *args, **row_fields):
+        super().call(*args, **row_fields)
         for index, row in enumerate(self.recording.operations):  # As a recorder numbers them: in order of time.
             row.index = index
         return self
 
-    def write(self, at_ms, value, took_ms=10, outcome="ok", **others):
-        return self.call(at_ms, took_ms, outcome, f="write", value=[0, value], **others)
+    def write(self, at_ms, value, took_ms=10, outcome="ok", **row_fields):
+        return self.call(at_ms, took_ms, outcome, f="write", value=[0, value], **row_fields)
 
-    def read(self, at_ms, value, **others):
-        return self.call(at_ms, 10, "ok", f="read", value=[0, value], **others)
+    def read(self, at_ms, value, **row_fields):
+        return self.call(at_ms, 10, "ok", f="read", value=[0, value], **row_fields)
 
     def replaced(self, at_ms, value, *, seen):
         """Report that `value` replaced the values that its writer had seen."""
@@ -35,14 +42,17 @@ def measured(run, name):
 @pytest.mark.parametrize(
     ("add_operations", "stale"),
     [
-        (lambda s: s.write(0, 1).read(20, 1), 0),
-        (lambda s: s.write(0, 1).read(20, None), 1),  # As if nothing had been written.
-        (lambda s: s.write(0, 1).read(5, None), 0),  # It was not acknowledged yet.
-        (lambda s: s.write(0, 1).write(20, 2).read(40, 1), 1),
-        (lambda s: s.write(0, 1, took_ms=30).write(20, 2, took_ms=30).read(60, 1), 0),  # Concurrent: none is older.
-        (lambda s: s.write(0, 1, outcome="info:net-timeout").write(20, 2).read(40, 1), 0),  # It may come at any time.
-        (lambda s: s.write(0, 1).write(20, 2, outcome="fail:x").read(40, 1), 0),
-        (lambda s: s.write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0),
+        (lambda run: run.write(0, 1).read(20, 1), 0),
+        (lambda run: run.write(0, 1).read(20, None), 1),  # As if nothing had been written.
+        (lambda run: run.write(0, 1).read(5, None), 0),  # It was not acknowledged yet.
+        (lambda run: run.write(0, 1).write(20, 2).read(40, 1), 1),
+        (lambda run: run.write(0, 1, took_ms=30).write(20, 2, took_ms=30).read(60, 1), 0),  # Concurrent: none is older.
+        (
+            lambda run: run.write(0, 1, outcome="info:net-timeout").write(20, 2).read(40, 1),
+            0,
+        ),  # It may come at any time.
+        (lambda run: run.write(0, 1).write(20, 2, outcome="fail:x").read(40, 1), 0),
+        (lambda run: run.write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0),
     ],
 )
 def test_a_read_is_stale_only_after_an_acknowledged_overwrite(add_operations, stale):

@@ -1,4 +1,10 @@
-"""Metrics of tasks, on recordings small enough to check by hand."""
+"""Metrics of tasks, on recordings small enough to check by hand.
+
+A leader accepts tasks, and workers start them. An audit is a final read that maps each finished task to the name of
+the execution that counts.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 from chaosctl.metrics import measure_all
 from tests.metrics.written import FINAL_READ_MS, Written
@@ -17,19 +23,20 @@ def test_only_repeated_runs_of_a_task_count():
 
 
 def test_a_task_missing_from_any_final_audit_is_lost():
-    run = (
-        Written(workload="tasks")
-        .event(100, "n1", "accepted", epoch=1, task=1)
-        .event(110, "n1", "accepted", epoch=1, task=2)
-    )
-    run.call(90, 5, "info", f="task", value=1).call(100, 5, "info", f="task", value=2)
-    run.call(200, 10, f="task", value=3).call(FINAL_READ_MS, 5, f="audit", final=True).call(
-        FINAL_READ_MS + 100, 5, f="audit", final=True
-    )
-    results = iter([{"task": 3, "run": "a"}, {"1": "a", "2": "a", "3": "a"}, {"1": "a", "3": "a"}])
-    for row in run.recording.operations:
-        if row.type == "ok":
-            row.value = next(results)
+    run = Written(workload="tasks")
+    run.event(100, "n1", "accepted", epoch=1, task=1)
+    run.event(110, "n1", "accepted", epoch=1, task=2)
+    run.call(90, 5, "info", f="task", value=1)
+    run.call(100, 5, "info", f="task", value=2)
+    run.call(200, 10, f="task", value=3)
+    run.call(FINAL_READ_MS, 5, f="audit", final=True)
+    run.call(FINAL_READ_MS + 100, 5, f="audit", final=True)
+
+    third_task, first_audit, second_audit = (row for row in run.recording.operations if row.type == "ok")
+    third_task.value = {"task": 3, "run": "a"}
+    first_audit.value = {"1": "a", "2": "a", "3": "a"}
+    second_audit.value = {"1": "a", "3": "a"}
+
     assert measured(run, "lost-writes") == 1
 
 

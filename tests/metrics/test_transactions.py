@@ -1,4 +1,10 @@
-"""Metrics of transactions: convergence time, fractured and dirty reads, and redeliveries."""
+"""Metrics of transactions: convergence time, fractured and dirty reads, and redeliveries.
+
+The transfer g commits in steps, and `g/back` compensates it. An audit reads balances. It is fractured if it sees
+only a part of g, and also dirty if that part is compensated later.
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 import pytest
 
@@ -11,6 +17,7 @@ COMPENSATED = [(1000, "n1", "g"), (1400, "n1", "g/back")]
 
 
 def committed(commits: list[tuple[int, str, str]], participants: tuple[str, ...] = ()) -> Written:
+    """Return a run with these commits, each given as (time in ms, node, transaction ID)."""
     run = Written()
     if participants:
         run.event(900, "n3", "began", gid="g", participants=list(participants))
@@ -20,7 +27,9 @@ def committed(commits: list[tuple[int, str, str]], participants: tuple[str, ...]
 
 
 def measured(name: str, run: Written) -> float | None:
-    return next((each.value for each in load(name).measure(Observed(run.recording)) if each.phase == "all"), None)
+    """Return the value of a metric for the whole run, or None."""
+    rows = load(name).measure(Observed(run.recording))
+    return next((row.value for row in rows if row.phase == "all"), None)
 
 
 @pytest.mark.parametrize(

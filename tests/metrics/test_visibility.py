@@ -1,4 +1,9 @@
-"""Lost writes, stale reads and convergence for each data type, from histories that can be counted by hand."""
+"""Lost writes, stale reads and convergence for each data type, from histories that can be counted by hand.
+
+`history` explains the notation of steps. In workloads with keys, requests and answers are [key, value].
+
+`Written`, in `tests/metrics/written.py`, builds the recordings. Its times are in ms.
+"""
 
 from typing import NamedTuple
 

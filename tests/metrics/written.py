@@ -1,4 +1,13 @@
-"""Builds small recordings by hand. Times are in milliseconds, and the default is three nodes."""
+"""Builds small recordings by hand. Times are in milliseconds, and the default is three nodes.
+
+    run = Written().fault(1000, 2000)                # A crash from 1 s to 2 s.
+    run.call(1500, 10, "fail:abort")                 # A read of n1 at 1.5 s, refused after 10 ms.
+    run.event(1700, "n2", "became_leader", term=2)
+    metrics = measure_all(run.recording)
+
+A run lasts 10 s, of which the last 2 s are the grace period. The outcome of an operation is "ok", "fail" (it had no
+effect) or "info" (it may have had one). Metrics have values for the phases "before", "faults", "after" and "all".
+"""
 
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
@@ -9,7 +18,8 @@ END_MS = 10_000
 FINAL_READ_MS = END_MS - GRACE_MS // 2
 
 
-def declare(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0, **others) -> RunInfo:
+def declare(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0, **overrides) -> RunInfo:
+    """Return the description of a run, by default an election. `overrides` are fields of `RunInfo`."""
     names = tuple(f"n{i + 1}" for i in range(nodes))
     defaults = {
         "experiment": "by-hand",
@@ -25,7 +35,7 @@ def declare(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0, **oth
         "grace": GRACE_MS / 1000,
         "load_end_ns": (end_ms - GRACE_MS) * MS,
     }
-    return RunInfo(**(defaults | {"timeout": timeout, "end_ns": end_ms * MS} | others))
+    return RunInfo(**(defaults | {"timeout": timeout, "end_ns": end_ms * MS} | overrides))
 
 
 class Written:
@@ -36,11 +46,13 @@ class Written:
         self.messages: list[MessageRow] = []
         self.recording.messages = lambda: iter(self.messages)
 
-    def call(self, at_ms: float, took_ms: float, outcome: str = "ok", *, node: str = "n1", f: str = "read", **others):
+    def call(
+        self, at_ms: float, took_ms: float, outcome: str = "ok", *, node: str = "n1", f: str = "read", **overrides
+    ):
         """Add an operation; `outcome` may carry an error's name: "fail:temporarily-unavailable"."""
         kind, _, error = outcome.partition(":")
         number = len(self.recording.operations)
-        client = {"process": number, "f": f, "node": node, "client": f"c{number}"} | others
+        client = {"process": number, "f": f, "node": node, "client": f"c{number}"} | overrides
         ended_ms = at_ms + took_ms
         self.recording.operations += [
             Operation(index=number, time=round(at_ms * MS), type="invoke", **client),
@@ -53,6 +65,7 @@ class Written:
         return self
 
     def event(self, at_ms: float, node: str, event: str, role: str = "voter", incarnation: int = 0, **fields):
+        """Add an event that `node` emitted. With the role "runner", it is the runner's report about `node`."""
         number = len(self.recording.events)
         event_id = "" if role == "runner" else f"{node}/{incarnation}/{number}"
         row = Event(time=round(at_ms * MS), node=node, event=event, role=role, id=event_id, fields=fields)
@@ -72,6 +85,7 @@ class Written:
         return self
 
     def message(self, at_ms: float, process: str, dest: str, status: str = "sent", **row):
+        """Add one row to the log of messages. `process` is the sender."""
         defaults = {"id": len(self.messages), "process": process, "src": process, "dest": dest, "type": "vote"}
         self.messages.append(MessageRow(time=round(at_ms * MS), status=status, **(defaults | row)))
         return self

@@ -33,6 +33,7 @@ LATENCIES = {
         28e6,
     ),
 }
+"""By name, a distribution and its mean in ns. Samples are in seconds."""
 
 
 @pytest.mark.parametrize(("latency", "expected"), LATENCIES.values(), ids=LATENCIES.keys())
@@ -42,7 +43,8 @@ def test_mean_matches_the_formula(latency: Latency, expected: float) -> None:
 
 @pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
 def test_samples_match_the_mean_and_are_not_negative(latency: Latency) -> None:
-    draw, random = sampler(latency), Random(7)
+    draw = sampler(latency)
+    random = Random(7)
     draws = [draw(random) for _ in range(20_000)]
     assert min(draws) >= 0
     assert sum(draws) / len(draws) * 1e9 == pytest.approx(mean_ns(latency), rel=0.04)
@@ -59,7 +61,8 @@ def test_sampler_keeps_no_state(latency: Latency) -> None:
 def test_mixture_draws_each_part_by_its_weight() -> None:
     fast = Constant.model_validate({"mean": "1ms"})
     mixture = Mixture.model_validate({"of": [{"weight": 9.0, "latency": fast}, {"weight": 1.0, "latency": SLOW}]})
-    draw, random = sampler(mixture), Random(1)
+    draw = sampler(mixture)
+    random = Random(1)
     slow = sum(draw(random) > 0.05 for _ in range(10_000))
     assert 800 < slow < 1200
 

@@ -1,4 +1,8 @@
-"""Properties of delivery times that hold for any link and any seed."""
+"""Properties of delivery times that hold for any link and any seed.
+
+`deliveries` returns the times in ns at which a message arrives: none if it is lost, two if it is duplicated. An
+`Effect` is what a fault does to the messages that it matches: `apply` changes their arrival times.
+"""
 
 from itertools import pairwise
 from random import Random

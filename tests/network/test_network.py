@@ -1,4 +1,9 @@
-"""Routing: link rules, partitions, held messages, and the count of messages that each fault affected."""
+"""Routing: link rules, partitions, held messages, and the count of messages that each fault affected.
+
+`route(message, now_ns)` returns a delivery: the arrival times in ns, or why the message was dropped. An `Effect` is
+what a fault does to the messages that it matches. Its second argument is the number of the fault, which appears in
+`delivery.faults`, and `touched` counts the messages that it affected.
+"""
 
 from collections.abc import Callable
 from itertools import count
@@ -22,6 +27,7 @@ def latency(text: str) -> Constant:
 
 
 def network(*rules: dict[str, Any], **keys: Any) -> Network:
+    """Return a network with these `[[network.links]]` rules, and these keys of `[network]`."""
     links = [LinkRule.model_validate(rule) for rule in rules]
     return Network(NetworkModel(links=links, **keys), ROLES, Random(5))
 
@@ -31,6 +37,7 @@ def message(source: str = "n1", dest: str = "n2", message: str = "accept", size:
 
 
 def delay_ms(net: Network, *ends: str) -> float:
+    """Return how long a message takes. `ends` are its source, destination and type, as for `message`."""
     [time] = net.route(message(*ends), 5 * MS).deliver_at
     return (time - 5 * MS) / MS
 
@@ -131,7 +138,8 @@ def test_one_way_partition_leaves_the_reverse_link_open() -> None:
 
 def test_overlapping_partitions_both_count_a_dropped_message() -> None:
     net = network()
-    one, other = Effect(match_all, cut=True), Effect(match_link("n1", "n2"), 1, cut=True)
+    one = Effect(match_all, cut=True)
+    other = Effect(match_link("n1", "n2"), 1, cut=True)
     net.add_effect(one)
     net.add_effect(other)
     assert net.route(message(), 0).faults == (0, 1)
@@ -208,7 +216,8 @@ def test_effect_can_count_per_link() -> None:
 
 
 def test_on_spent_is_called_once() -> None:
-    net, calls = network(), []
+    net = network()
+    calls = []
     net.add_effect(Effect(match_all, loss=1.0, limit=2, on_spent=lambda: calls.append("spent")))
     net.route(message(), 0)
     assert calls == []

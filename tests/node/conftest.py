@@ -1,4 +1,7 @@
-"""A bench with one node in memory."""
+"""A bench with one node in memory.
+
+`fake_host.py` explains `Bench`. The fixture `nursery` is pytest-trio's.
+"""
 
 from collections.abc import Callable
 

@@ -1,4 +1,15 @@
-"""An in-memory runtime for one node. It collects the node's output, and its disk survives crashes."""
+"""An in-memory runtime for one node. It collects the node's output, and its disk survives crashes.
+
+`Bench` plays everything around the node n1: the runner, clients and other nodes. The fixture `bench` makes one:
+
+    node = bench(echoer=Echoer)                                # The roles, by name.
+    await node.start()
+    answer = await node.ask(type="echo", msg_id=1, text="hi")  # The keywords are the body of a message.
+
+If a role derives from `Probe`, `node.probe` is its instance, so that a test can act as that role. A line is a
+message that the node wrote, as {"src", "dest", "body"}. An incarnation is the life of a node from one start to its
+crash.
+"""
 
 import json
 from collections.abc import Awaitable, Callable, Mapping
@@ -43,6 +54,7 @@ class FakeDisk:
         self.latency_s = 0.0
 
     def load(self, lost: int) -> dict[str, bytes]:
+        """Forget the last `lost` syncs, and return what remains. A write of None is a deletion."""
         if lost:
             del self.syncs[-lost:]
         kept: dict[str, bytes | None] = {}
@@ -103,8 +115,11 @@ class Bench:
     """One node under test: start it, send it messages, read its output, crash it, and restart it on the same disk."""
 
     def __init__(self, nursery: trio.Nursery, pattern: Pattern, nodes: tuple[str, ...] = ("n1",)) -> None:
-        self.nursery, self.pattern, self.nodes = nursery, pattern, nodes
-        self.disk, self.points = FakeDisk(), {}
+        self.nursery = nursery
+        self.pattern = pattern
+        self.nodes = nodes
+        self.disk = FakeDisk()
+        self.points: dict[str, int] = {}  # How often each point was reached, across restarts.
         self.incarnation = -1
 
     async def start(self, *, init: bool = True, **settings: Any) -> FakeHost:
@@ -128,6 +143,7 @@ class Bench:
         self.deliver("c0", type="init", msg_id=1, node_id="n1", node_ids=list(self.nodes))
 
     def deliver(self, src: str, **body: Any) -> None:
+        """Hand the node a message. Its handler runs only once the test waits, as in `settle`."""
         self.node.receive(json.dumps({"src": src, "dest": "n1", "body": body}).encode())
 
     async def ask(self, src: str = "c1", **body: Any) -> dict[str, Any]:

@@ -1,4 +1,7 @@
-"""The calls of a role: send, reply, rpc, sleep, timeout, now, random, spawn."""
+"""The calls of a role: send, reply, rpc, sleep, timeout, now, random, spawn.
+
+`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+"""
 
 import pytest
 import trio

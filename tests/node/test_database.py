@@ -1,4 +1,9 @@
-"""Local transactions: atomicity, row locks, durability, and recovery of prepared transactions."""
+"""Local transactions: atomicity, row locks, durability, and recovery of prepared transactions.
+
+A prepared transaction has a global ID, `gid`. It is in doubt until it is committed or rolled back.
+
+`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+"""
 
 import pytest
 import trio
@@ -16,11 +21,12 @@ class ShortLockTimeout(Options):
 
 
 class Refused(Exception):
-    """A business rule lines_before no."""
+    """A business rule said no."""
 
 
 @pytest.fixture
 async def node(bench):
+    """A started node whose database has the rows a and b, both 100."""
     node = bench(pattern=Pattern("bank", "", {"probe": Probe}, (), (), options=ShortLockTimeout))
     await node.start()
     async with node.probe.database.transaction() as tx:
@@ -35,6 +41,7 @@ async def read(node, key):
 
 
 async def prepare(node, gid="g1", **rows):
+    """Write `rows` in a transaction, and leave it in doubt."""
     async with node.probe.database.transaction(gid=gid) as tx:
         for key, value in rows.items():
             await tx.put(key, value)

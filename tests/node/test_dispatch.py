@@ -1,4 +1,7 @@
-"""Dispatch: routing of messages, error replies, and isolation between handlers."""
+"""Dispatch: routing of messages, error replies, and isolation between handlers.
+
+`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+"""
 
 from contextvars import ContextVar
 
@@ -43,7 +46,10 @@ class Server(Probe):
 
     def __init__(self, calls) -> None:
         super().__init__(calls)
-        self.tasks, self.promises, self.commands, self.contexts = [], [], [], []
+        self.tasks = []  # The trio task in which each handler ran.
+        self.contexts = []  # The value of LEAK that each handler found.
+        self.promises = []
+        self.commands = []
 
     async def on_count(self, count: Count) -> None:
         self.tasks.append(trio.lowlevel.current_task())

@@ -1,4 +1,9 @@
-"""Events are sent in order. A durable event is sent only if its writes reached the disk."""
+"""Events are sent in order. A durable event is sent only if its writes reached the disk.
+
+The ID of an event is "node/incarnation/number".
+
+`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+"""
 
 import pytest
 import trio
@@ -12,6 +17,7 @@ pytestmark = in_virtual_time
 
 @pytest.fixture
 async def node(bench):
+    """A started node on which every sync takes 1 s."""
     node = bench(probe=Probe)
     node.disk.latency_s = 1.0
     await node.start()

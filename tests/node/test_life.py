@@ -1,4 +1,7 @@
-"""Node startup: settings, init, early messages, and validation of handlers."""
+"""Node startup: settings, init, early messages, and validation of handlers.
+
+The fixture `bench` makes one node in memory from the roles that it is given. `fake_host.py` explains it.
+"""
 
 import pytest
 import trio

@@ -1,4 +1,10 @@
-"""Named points: a node reports, stalls or crashes exactly there, and counts them across restarts."""
+"""Named points: a node reports, stalls or crashes exactly there, and counts them across restarts.
+
+A point is the moment before or after a call of a role: "voter.decision:pre" comes before the voter's sync named
+"decision". Arming a point tells the node what to do when it gets there for the nth time.
+
+`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+"""
 
 import pytest
 import trio
@@ -27,6 +33,7 @@ class Voter(Probe):
 
 
 def armed(name, nth=1, action="crash", **more):
+    """Return a list of one armed point. The name "*" means every point, and an `nth` of 0 every time."""
     return [ArmedPoint(name, nth, action, **more)]
 
 
@@ -36,6 +43,7 @@ def node(bench):
 
 
 async def vote(node, times=1):
+    """Ask the node for a vote several times, as long as it runs."""
     for number in range(times):
         if node.host.exit_reason is None:
             node.deliver("n2", type="vote", msg_id=number)

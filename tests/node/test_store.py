@@ -1,4 +1,9 @@
-"""The store: visibility, durability, and concurrent syncs."""
+"""The store: visibility, durability, and concurrent syncs.
+
+`node.disk.syncs` has the writes of each completed sync, under keys of the form "role/key".
+
+`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+"""
 
 import pytest
 import trio
@@ -11,6 +16,7 @@ pytestmark = in_virtual_time
 
 @pytest.fixture
 async def node(bench):
+    """A started node on which every sync takes 1 s."""
     node = bench(probe=Probe)
     node.disk.latency_s = 1.0
     await node.start()

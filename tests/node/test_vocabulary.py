@@ -1,4 +1,7 @@
-"""Which messages, events and points a pattern has, for faults that wait for one or aim at it."""
+"""Which messages, events and points a pattern has, for faults that wait for one or aim at it.
+
+The names are found by inspecting the code of roles, so no node runs here.
+"""
 
 from functools import partial
 
@@ -56,6 +59,8 @@ class Took(Event, tag="taken"): ...
 
 
 class Answers(Role):
+    """A role that names messages, events and points in several ways. It is inspected, and never run."""
+
     async def on_ask(self, ask: Ask) -> None:
         self.emit(Took())
         self.emit("was_asked" if ask else "never")

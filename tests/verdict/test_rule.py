@@ -1,4 +1,10 @@
-"""Timing must neither hide a violation nor make a correct pattern fail."""
+"""Timing must neither hide a violation nor make a correct pattern fail.
+
+A failure is overdue if something had not happened by the end of the run. If too little time could explain that, the
+result is only suspected: unknown instead of fail. Every other failure stands, whatever the timing.
+
+`text_of` and `plan_of`, in `tests/conftest.py`, load experiments.
+"""
 
 import dataclasses
 import re
@@ -30,6 +36,7 @@ faults = [{{ kind = "{kind}", target = "n1", at = "800ms" }}]
 """
 
 BROKEN = [name for name in EXPERIMENTS if re.search(r'^broken = "', text_of(name), re.MULTILINE)]
+"""The experiments that run a pattern with a planted bug."""
 
 
 def sample(names, *in_ci):
@@ -38,6 +45,7 @@ def sample(names, *in_ci):
 
 
 def simulated(text, *overrides):
+    """Simulate an experiment, and return its plan, recording and verdict."""
     plan = plan_of(text, overrides=list(overrides))
     return plan, *judge_in_simulation(plan, messages_wanted=True)
 
@@ -51,6 +59,7 @@ def delayed(recording, start_ns, length_ns):
 
 
 def failures(verdict):
+    """Return the reason of each failed check, by name."""
     return {name: check.why for name, check in verdict.checks.items() if check.valid == "fail"}
 
 
@@ -68,7 +77,9 @@ def test_timing_never_turns_a_failure_into_a_pass(name):
     ):
         checks = judge(changed, plan.experiment.expect, plan.check_names, RunMetrics()).checks
         for check in failures(verdict):
-            assert checks[check].valid == "fail" or (verdict.checks[check].overdue and checks[check].is_suspected)
+            if checks[check].valid != "fail":
+                assert verdict.checks[check].overdue
+                assert checks[check].is_suspected
 
 
 @pytest.mark.parametrize("name", sample(BROKEN, "two-phase-commit/presume-commit"))

@@ -1,4 +1,8 @@
-"""Requests and results of the workload fenced-work."""
+"""Requests and results of the workload fenced-work.
+
+Clients ask the holder of a lease to write to a shared resource. The answer has the holder's fencing token, and the
+position of the write among those that the resource accepted.
+"""
 
 import pytest
 

@@ -1,4 +1,9 @@
-"""With `hang_up`, clients notice a crash at once instead of waiting for their timeout."""
+"""With `hang_up`, clients notice a crash at once instead of waiting for their timeout.
+
+The outcome "fail" says that a request had no effect, and "info" that it may have had one.
+
+The fixture `simulate`, in `tests/conftest.py`, runs a whole experiment in virtual time.
+"""
 
 import pytest
 
@@ -72,9 +77,11 @@ probability = 1.0
     ],
 )
 def test_a_request_fails_only_if_it_never_reached_a_running_node(simulate, hang_up, extra_faults, outcomes):
-    seen = {}
+    experiment = SHORT.format(hang_up=hang_up) + extra_faults
+    outcomes_by_error = {}
     for seed in range(5):
-        for row in simulate(SHORT.format(hang_up=hang_up) + extra_faults, seed).finished.recording.operations:
-            if row.f == "write" and (row.error or [""])[0].startswith(("conn", "net")):
-                seen.setdefault(row.error[0], set()).add(row.type)
-    assert seen == {error: {outcome} for error, outcome in outcomes.items()}
+        for row in simulate(experiment, seed).finished.recording.operations:
+            error = row.error[0] if row.error else ""
+            if row.f == "write" and error.startswith(("conn", "net")):
+                outcomes_by_error.setdefault(error, set()).add(row.type)
+    assert outcomes_by_error == {error: {outcome} for error, outcome in outcomes.items()}

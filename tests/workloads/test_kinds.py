@@ -1,4 +1,13 @@
-"""Workloads generate unique values, well-formed requests, and final reads for every node."""
+"""Workloads generate unique values, well-formed requests, and final reads for every node.
+
+A workload is made from its options, the nodes that clients talk to, and the nodes of each role. The tests call it
+as a client does:
+
+    next(client, random)         the next invocation: the name `f` of an operation, and its value
+    request(invocation)          the body of the message to send
+    outcome(invocation, reply)   what the history records
+    final()                      the reads that end the run
+"""
 
 from itertools import groupby
 from random import Random
