@@ -14,7 +14,11 @@ from chaosctl.metrics import measure_all
 
 @pytest.fixture
 def store(tmp_path):
-    """Return a function that writes a recording and a verdict into a run's folder and reads the run again."""
+    """Return a function that saves a run in a folder, and reads it back as reports do.
+
+    It takes a `Written` (tests/metrics/written.py) and the content of verdict.json, if the run has a verdict.
+    Keyword arguments go into run.json. Metrics are measured from the recording.
+    """
 
     def stored(written, verdict=None, **about) -> StoredRun:
         recording = written.recording

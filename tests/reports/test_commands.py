@@ -12,6 +12,7 @@ from chaosctl.experiment.library import find
 
 
 def assert_suggestion_keeps_the_folder(command):
+    """Run a command and then the `chaosctl run` that it suggests. The folder's name has a space, to test quoting."""
     output = CliRunner().invoke(app, [*command.split(), "--results", "my runs"]).output
     assert "chaosctl run " in output, output
     arguments = output.partition("chaosctl run ")[2].splitlines()[0]

@@ -1,4 +1,10 @@
-"""The drawing of a dependency cycle."""
+"""The drawing of a dependency cycle.
+
+Histories use the notation of `parse_history`: in `0: x[] +y1`, process 0 reads the list x as empty and appends
+1 to y. Transactions joined by `|` are concurrent, and those after `;` come later.
+
+The texts of a drawing are its title, then a transaction and an edge in turn.
+"""
 
 import json
 import xml.etree.ElementTree as ET
@@ -12,6 +18,9 @@ from tests.checkers.planted import PLANTED
 from tests.checkers.txn_stores import parse_history
 
 SVG = "{http://www.w3.org/2000/svg}"
+CYCLE_ANOMALIES = ("G-", "G0", "G1c", "G2")
+"""Prefixes of Adya's names for the anomalies that are cycles."""
+CYCLES = [(anomaly, level, story) for anomaly, level, story in PLANTED if anomaly.startswith(CYCLE_ANOMALIES)]
 
 
 def svg_of(recording, level="serializable"):
@@ -29,9 +38,7 @@ def test_draws_boxes_and_labelled_edges():
     assert texts[4] == 'and back: rw: T2 read key "x" as [], without the 1 that T1 appended'
 
 
-@pytest.mark.parametrize(
-    ("anomaly", "level", "story"), [each for each in PLANTED if each[0].startswith(("G-", "G0", "G1c", "G2"))]
-)
+@pytest.mark.parametrize(("anomaly", "level", "story"), CYCLES)
 def test_every_anomaly_is_described_and_drawn(anomaly, level, story):
     recording = parse_history(story)
     result = judge_check(level, recording)

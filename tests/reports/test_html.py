@@ -1,4 +1,12 @@
-"""A run's HTML page in a real browser: self-contained, accessible, and safe from node output."""
+"""A run's HTML page in a real browser: self-contained, accessible, and safe from node output.
+
+Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
+`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back. `failed_run`
+(samples.py) is the source of the expected names and numbers.
+
+Selectors: `#operations` plots each operation by its latency, `#availability` has a row per node, and
+`svg.lamport` is a diagram with a line per node and an arrow per message.
+"""
 
 from pathlib import Path
 
@@ -62,30 +70,30 @@ def test_verdict_comes_first(open_page, store):
 
 def test_threshold_is_marked_next_to_its_metric(open_page, store):
     browser = open_page(store(*failed_run()))
-    head = [cell.text for cell in browser.find_elements(By.CSS_SELECTOR, ".metrics thead th")]
+    headings = [cell.text for cell in browser.find_elements(By.CSS_SELECTOR, ".metrics thead th")]
     row = browser.find_element(By.XPATH, "//table[@class='metrics']//tr[th[starts-with(., 'availability')]]")
     cells = [cell.text for cell in row.find_elements(By.TAG_NAME, "td")]
-    assert cells[head.index("faults")].endswith("✗ at least 95 %")
-    assert [cell for cell in cells if "at least" in cell] == [cells[head.index("faults")]]
+    during_faults = cells[headings.index("faults")]
+    assert during_faults.endswith("✗ at least 95 %")
+    assert [cell for cell in cells if "at least" in cell] == [during_faults]
 
 
 def test_page_has_no_requests_or_console_errors(open_page, store):
     browser = open_page(store(*failed_run()))
     assert browser.execute_script("return performance.getEntriesByType('resource').length") == 0
     assert browser.get_log("browser") == []
-    assert (
-        browser.find_element(By.ID, "operations").location["y"]
-        < browser.find_element(By.CLASS_NAME, "check").location["y"]
-    )
+
+    plot = browser.find_element(By.ID, "operations")
+    first_check = browser.find_element(By.CLASS_NAME, "check")
+    assert plot.location["y"] < first_check.location["y"]
 
 
 def test_node_output_is_escaped(open_page, store):
     written = Written()
     written.recording.info = replace(written.recording.info, nodes=("n1", INJECTION, "n3"))
     written.event(0, INJECTION, "became_leader", term=1)
-    written.call(10, 5, "ok", node=INJECTION, value=INJECTION).fault(
-        20, 40, "crash", name=INJECTION, targets=[INJECTION]
-    )
+    written.call(10, 5, "ok", node=INJECTION, value=INJECTION)
+    written.fault(20, 40, "crash", name=INJECTION, targets=[INJECTION])
     finding = {"text": INJECTION, "operations": [0], "time_ns": 10_000_000}
     check = {"valid": "fail", "why": INJECTION, "evidence": [finding]}
     browser = open_page(
@@ -101,7 +109,9 @@ def test_outcomes_differ_in_shape(open_page, store):
     written = Written().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
     browser = open_page(store(written))
     points = [browser.find_element(By.CSS_SELECTOR, f"#operations .{kind} path") for kind in ("ok", "fail", "info")]
-    assert len({point.get_attribute("d").lstrip("M0123456789. ") for point in points}) == 3
+    # An SVG path begins with its position, "M x y". The rest is its shape.
+    shapes = {point.get_attribute("d").lstrip("M0123456789. ") for point in points}
+    assert len(shapes) == 3
 
 
 def test_latency_has_a_logarithmic_axis(open_page, store):
@@ -121,11 +131,14 @@ def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
 def test_diagram_marks_lost_and_late_messages_and_zooms(open_page, store):
     browser = open_page(store(*lossy_run()))
     (lost,) = browser.find_elements(By.CSS_SELECTOR, ".message.lost.named:has(.cross)")
-    receiver = lost.find_element(By.TAG_NAME, "title").get_attribute("textContent").partition(" to ")[2].split(",")[0]
+    tooltip = lost.find_element(By.TAG_NAME, "title").get_attribute("textContent")
+    receiver = tooltip.partition(" to ")[2].split(",")[0]
     lane = browser.find_element(By.XPATH, f"//*[contains(@class, 'lamport')]//*[@class='name'][.='{receiver}']")
     end = lost.find_element(By.TAG_NAME, "path").get_attribute("d").split()[-1]
     assert float(end) == float(lane.get_attribute("y")) + 6, "the cross is on the line of the node that did not get it"
     assert len(browser.find_elements(By.CSS_SELECTOR, ".message.late")) == 1
+
+    # A viewBox is "x y width height": zooming changes the width, and panning changes x.
     picture = browser.find_element(By.CSS_SELECTOR, "svg.lamport:has(.lost)")
     whole = picture.get_dom_attribute("viewBox")
     picture.send_keys("+")

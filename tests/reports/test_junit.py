@@ -1,4 +1,8 @@
-"""JUnit XML is well-formed, and fails exactly if the exit code is not 0."""
+"""JUnit XML is well-formed, and fails exactly if the exit code is not 0.
+
+The `store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+`failed_run` (samples.py) is the source of the expected names and numbers. `Written()` is an empty recording.
+"""
 
 from xml.etree import ElementTree as ET
 

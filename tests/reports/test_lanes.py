@@ -1,4 +1,8 @@
-"""The drawing of a linearizability violation."""
+"""The drawing of a linearizability violation.
+
+Each client has a lane, and each operation a bar in it. The "stuck" bar is the operation that no order explains.
+Histories are built with `Story` (tests/checkers/stories.py): `call(f, begin_ms, end_ms)`.
+"""
 
 import xml.etree.ElementTree as ET
 

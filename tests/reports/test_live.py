@@ -1,4 +1,7 @@
-"""How the live display describes blocked links."""
+"""How the live display describes blocked links.
+
+`cut` has a (source, destination) pair for each blocked direction. `╫` blocks both directions, and `↛` one.
+"""
 
 import pytest
 
@@ -6,7 +9,9 @@ from chaosctl.reports.live import links_text
 
 
 def both_ways(*pairs):
-    return {way for one, other in pairs for way in ((one, other), (other, one))}
+    """Return these links and their reverses."""
+    reverses = [(dest, source) for source, dest in pairs]
+    return {*pairs, *reverses}
 
 
 @pytest.mark.parametrize(

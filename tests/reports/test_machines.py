@@ -1,4 +1,10 @@
-"""Machine-readable output: JSON Schemas and GitHub annotations."""
+"""Machine-readable output: JSON Schemas and GitHub annotations.
+
+An annotation is a line `::LEVEL file=...,line=...,title=...::MESSAGE`. Its line number refers to EXPERIMENT.
+
+The `store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+`failed_run` (samples.py) is the source of the expected names and numbers.
+"""
 
 import json
 from pathlib import Path
@@ -76,15 +82,17 @@ def test_report_matches_the_published_schema(store):
 
 
 def test_annotations_point_at_unmet_lines(store):
-    found = list(github.annotations(store(*failed_run()), "a,b.toml", EXPERIMENT))
-    places = [line.partition("::")[2].partition("::")[0] for line in found]
+    annotations = list(github.annotations(store(*failed_run()), "a,b.toml", EXPERIMENT))
+    places = [line.partition("::")[2].partition("::")[0] for line in annotations]
     assert places == [
         "error file=a%2Cb.toml,line=5,title=availability (faults)",
         "warning file=a%2Cb.toml,line=8,title=takeover-time",
         "warning file=a%2Cb.toml,line=2,title=progress",
         "error file=a%2Cb.toml,line=2,title=election-safety",
     ]
-    assert "94.99 %25, threshold: at least 95 %25" in found[0]  # Percent signs are escaped: GitHub unescapes them.
+    assert (
+        "94.99 %25, threshold: at least 95 %25" in annotations[0]
+    )  # Percent signs are escaped: GitHub unescapes them.
 
 
 def test_expected_verdict_has_no_annotations(store):

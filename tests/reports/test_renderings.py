@@ -1,4 +1,9 @@
-"""A run's report in the terminal, as Markdown and as JSON."""
+"""A run's report in the terminal, as Markdown and as JSON.
+
+Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
+`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back. `failed_run`
+(samples.py) is the source of the expected names and numbers.
+"""
 
 import io
 import json
@@ -18,6 +23,7 @@ from tests.reports.samples import failed_run
 
 
 def terminal_report(run, width=80, encoding="utf-8", *, is_whole=False, **options):
+    """Return what a terminal shows. `is_whole` asks for the full report, and `options` go to Rich's console."""
     raw = io.BytesIO()
     file = io.TextIOWrapper(raw, encoding=encoding, errors="backslashreplace")
     console = Console(file=file, width=width, highlight=False, **options)
@@ -185,10 +191,11 @@ def test_a_damaged_message_log_hides_no_verdict(store):
 
 
 def test_two_runs_are_side_by_side_if_they_fit(store):
-    one, two = store(*failed_run()), store(Written().call(0, 5), {"verdict": "pass", "why": "all held"})
+    failed = store(*failed_run())
+    passed = store(Written().call(0, 5), {"verdict": "pass", "why": "all held"})
     for width, beside in ((140, True), (80, False)):
         file = io.StringIO()
-        terminal.side_by_side([one, two], Console(file=file, width=width, highlight=False))
+        terminal.side_by_side([failed, passed], Console(file=file, width=width, highlight=False))
         text = file.getvalue()
         assert ("PASS" in text.splitlines()[0]) == beside
         assert "election-safety: two leaders in term 1" in text

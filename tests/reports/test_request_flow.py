@@ -1,4 +1,11 @@
-"""The failing request of an application, as text and as a sequence diagram."""
+"""The failing request of an application, as text and as a sequence diagram.
+
+The application is a shop: a client orders at the API, and a worker pays in the database. "A" and "B" are the
+IDs of requests. An exchange is a group of messages on one connection, here a transaction.
+
+Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
+`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+"""
 
 import io
 
@@ -22,6 +29,7 @@ FAILED = {
 
 
 def shop():
+    """Return a recording in which the API has accepted order A."""
     run = Written(placement={"api": ("api",), "db": ("db",), "worker": ("worker-1", "worker-2")})
     return run.call(100, 5, f="order", value="A").message(100, "c0", "api", type="order", ids=("A",))
 
@@ -36,6 +44,7 @@ def pay(run, at_ms, request="A", worker="worker-1", insert="INSERT payments"):
 
 
 def paid_twice(insert="INSERT payments"):
+    """Return a recording in which the answer to A's commit is lost, B is paid, and another worker pays A again."""
     run = shop()
     pay(run, 110, insert=insert)
     run.fault(111, 111, "reset").message(111, "", "", "dropped", id=run.messages[-1].id, faults=[0])
@@ -94,7 +103,8 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
     run = paid_twice(insert=HOSTILE_TEXT * 20)
     for at_ms in range(200, 400):
         pay(run, at_ms)
-    lines, html = lines_of(run), page.render(store(run, FAILED))
+    lines = lines_of(run)
+    html = page.render(store(run, FAILED))
     assert len(lines) <= 16
     assert all(len(line) <= 78 and line.isprintable() for line in lines)
     assert any("connection reset" in line for line in lines)
@@ -103,7 +113,8 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
 
 
 def test_every_report_of_a_failed_run_shows_the_request(store):
-    run, screen = store(paid_twice(), FAILED), io.StringIO()
+    run = store(paid_twice(), FAILED)
+    screen = io.StringIO()
     terminal.render(run, Console(file=screen, width=80))
     for report in (screen.getvalue(), markdown.render(run), page.render(run)):
         assert "✗ connection reset" in report

@@ -1,4 +1,8 @@
-"""`chaosctl run` fits a terminal of 80 by 24, and its commands can be copied."""
+"""`chaosctl run` fits a terminal of 80 by 24, and its commands can be copied.
+
+The `store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+`Program` runs the CLI as a subprocess.
+"""
 
 import io
 import math
@@ -19,7 +23,8 @@ def rows(text):
     return 1 + sum(math.ceil(len(line) / 80) or 1 for line in text.splitlines())
 
 
-def shown(subject, render=screen.render):
+def render_on_one_screen(subject, render=screen.render):
+    """Render a run or a summary, assert that it fits the screen, and return its text."""
     file = io.StringIO()
     render(subject, Console(file=file, width=80))
     assert rows(file.getvalue()) <= 24
@@ -30,7 +35,7 @@ def shown(subject, render=screen.render):
 def test_verdict_and_next_command_survive_any_amount_of_text(store, word):
     written, verdict = failed_run()
     verdict |= {"verdict": word, "reasons": ["So much went wrong. " * 18 + "Raise the timeout."] * 9}
-    text = shown(store(written, verdict, problems={f"n{number}": {"died": 1} for number in range(50)}))
+    text = render_on_one_screen(store(written, verdict, problems={f"n{number}": {"died": 1} for number in range(50)}))
     assert word.upper() in text.splitlines()[0]
     assert text.splitlines()[-1].startswith("  Next: chaosctl report ")
     assert ("Raise the timeout." in " ".join(text.split())) == (word == "unknown")
@@ -40,19 +45,20 @@ def test_long_request_keeps_the_message_that_the_fault_hit(store):
     run = paid_twice()
     for at_ms in range(200, 240):
         pay(run, at_ms)
-    assert "✗ connection reset" in shown(store(run, FAILED))
+    assert "✗ connection reset" in render_on_one_screen(store(run, FAILED))
 
 
 def test_summary_of_many_experiments_keeps_the_unexpected_one():
     outcomes = [screen.Outcome(Text(f"number {number}"), is_expected=number != 70) for number in range(100)]
-    text = shown(outcomes, screen.render_summary)
+    text = render_on_one_screen(outcomes, screen.render_summary)
     assert "number 70" in text
     assert text.endswith("100 experiments: 99 as expected, 1 not as expected.\n")
 
 
 @pytest.mark.processes
 def test_several_runs_end_with_a_summary_and_next_shows_the_rest(tmp_path):
-    program, names = Program(tmp_path), ["split-brain/two-three-both-serve", "bully/leader-crash"]
+    program = Program(tmp_path)
+    names = ["split-brain/two-three-both-serve", "bully/leader-crash"]
     text = program.run("run", "--simulate", "--results", "it's a folder " * 6, *names, COLUMNS="80").stdout
     assert text.endswith("2 experiments: 2 as expected, 0 not as expected.\n")
     opening, _, rest = text.partition("  Next: ")

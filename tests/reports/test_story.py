@@ -36,9 +36,8 @@ def with_load(written, outage_ms=range(0)):
 
 
 def test_leader_crash_names_successor_and_outage(store):
-    written = with_load(Written(), outage_ms=range(FAULT_START_MS, FAULT_START_MS + 150)).event(
-        1, "n2", "became_leader", term=1
-    )
+    written = with_load(Written(), outage_ms=range(FAULT_START_MS, FAULT_START_MS + 150))
+    written.event(1, "n2", "became_leader", term=1)
     written.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n2"])
     written.event(FAULT_START_MS + 120, "n1", "became_leader", term=2)
     assert story_of(store(written, PASS)).happened == (
@@ -329,9 +328,9 @@ def test_likely_causes_are_named(store):
     [("seq-kv", "Nodes read from seq-kv, which may return old values."), ("lin-kv", "Clients waited 5.0 s")],
 )
 def test_stale_final_read_is_explained(store, service, cause):
-    written = (
-        Written(pattern="").call(at_ms=0, took_ms=2, f="add", value=3).call(at_ms=5000, took_ms=20, value=0, final=True)
-    )
+    written = Written(pattern="")
+    written.call(at_ms=0, took_ms=2, f="add", value=3)
+    written.call(at_ms=5000, took_ms=20, value=0, final=True)
     written.message(5005, "n1", service, type="read")
     failed = {"counter-sums": {"valid": "fail", "why": "n1 returned 0."}}
     run = store(written, PASS | {"verdict": "fail", "why": "n1 returned 0.", "checks": failed})

@@ -1,4 +1,8 @@
-"""The text report of a sweep."""
+"""The text report of a sweep.
+
+A sweep runs one experiment with many seeds. DOCUMENT is the result of one in which all seeds passed, and METRIC
+is the distribution of a metric over seeds. Metrics are named `metric/phase` or `metric/phase/side`.
+"""
 
 import pytest
 
@@ -36,12 +40,13 @@ DOCUMENT = {
 METRIC = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.99999, "p95": 1.0, "max": 1.0}
 
 
-def text(**changes):
+def report(**changes):
+    """Return the report of DOCUMENT with some fields replaced."""
     return sweep_text.render(DOCUMENT | changes, ASCII)
 
 
 def test_pass_shows_the_failure_rate_bound():
-    assert text().splitlines()[:2] == [
+    assert report().splitlines()[:2] == [
         "+ PASS  split  (as expected)",
         "  0 of 2,000 seeds failed. The failure rate is below 0.15 % (95 % confidence).",
     ]
@@ -49,10 +54,10 @@ def test_pass_shows_the_failure_rate_bound():
 
 def test_failures_list_seeds_and_a_run():
     group = {"violates": "agreement", "count": 12, "why": "two values", "seeds": list(range(12)), "run": "results/x/1"}
-    lines = text(failed=12, as_expected=False, rate_below=None, groups=[group]).splitlines()
+    lines = report(failed=12, as_expected=False, rate_below=None, groups=[group]).splitlines()
     assert lines[:2] == ["x FAIL  split  (expected pass)", "  12 of 2,000 seeds failed."]
     assert "agreement: 12 seeds failed" in lines
-    assert text(failed=12).splitlines()[0] == "x FAIL  split  (as expected, exit code 0)"
+    assert report(failed=12).splitlines()[0] == "x FAIL  split  (as expected, exit code 0)"
     assert "  seeds  0, 1, 2, 3, 4, 5, 6, 7, 8, 9, ..." in lines
     assert "  next   chaosctl report results/x/1" in lines
 
@@ -60,9 +65,9 @@ def test_failures_list_seeds_and_a_run():
 def test_swarm_choices_are_listed():
     choices = {"system.nodes": [3, 5], "system.pattern": ["ring", "bully"]}
     chosen = '  Each seed chose: system.nodes = 3 or 5; system.pattern = "ring" or "bully"'
-    assert chosen in text(swarm=True, choices=choices).splitlines()
-    assert "  The table [swarm] of the file had no effect. It needs --swarm." in text(choices=choices).splitlines()
-    assert "swarm" not in text()
+    assert chosen in report(swarm=True, choices=choices).splitlines()
+    assert "  The table [swarm] of the file had no effect. It needs --swarm." in report(choices=choices).splitlines()
+    assert "swarm" not in report()
 
 
 @pytest.mark.parametrize(
@@ -76,11 +81,11 @@ def test_swarm_choices_are_listed():
     ],
 )
 def test_headline_has_the_worst_verdict(changes, word):
-    assert word in text(**changes).splitlines()[0]
+    assert word in report(**changes).splitlines()[0]
 
 
 def test_system_and_median_run_are_shown():
-    lines = text().splitlines()
+    lines = report().splitlines()
     assert lines[2] == (
         "  Tested: raft (broken variant forgets), 3 nodes, simulation, seeds from 0, 200.0 seeds per second"
     )
@@ -88,12 +93,12 @@ def test_system_and_median_run_are_shown():
 
 
 def test_node_output_is_escaped():
-    assert "\x1b" not in text(unknown=[{"count": 1, "why": "a node said \x1b[2J", "seeds": [1]}])
+    assert "\x1b" not in report(unknown=[{"count": 1, "why": "a node said \x1b[2J", "seeds": [1]}])
 
 
 def test_metrics_are_not_rounded_up():
     shown = {"availability/all": METRIC, "availability/faults/minority": METRIC, "availability/after": METRIC}
-    rows = text(metrics=shown).splitlines()[-1:]
+    rows = report(metrics=shown).splitlines()[-1:]
     assert rows[0].split() == ["availability", "50", "%", "60", "%", "99.99", "%", "100", "%", "100", "%"]
 
 

@@ -1,4 +1,11 @@
-"""The text timeline of availability, faults and leaders."""
+"""The text timeline of availability, faults and leaders.
+
+A row has a label and `signs`, one character per slice of time. Among the symbols, `levels` show the share of
+successful operations, `none` an outage, `nothing` a slice without operations, and `held` an active fault.
+
+Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
+`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+"""
 
 import pytest
 
@@ -8,6 +15,7 @@ from tests.metrics.written import Written
 
 
 def steady(end_ms=10_000, **declared):
+    """Return a recording with a successful operation every 20 ms."""
     written = Written(end_ms=end_ms, **declared)
     for at_ms in range(0, end_ms, 20):
         written.call(at_ms, 5)
@@ -15,12 +23,13 @@ def steady(end_ms=10_000, **declared):
 
 
 def rows(run, width=112, symbols=UNICODE):
+    """Return the signs of each row by its label."""
     return {row.label.strip(): row.signs for row in timeline(run, width, symbols)}
 
 
 def columns(signs, of):
     """Return the first and the last column of a sign."""
-    return signs.index(of), len(signs) - 1 - signs[::-1].index(of)
+    return signs.index(of), signs.rindex(of)
 
 
 def test_fault_bar_lines_up_with_the_outage(store):
@@ -104,8 +113,9 @@ def test_ticks_line_up_without_overlap(store, end_ms):
     ticks = axis.signs.split()
     assert len(ticks) >= 3
     for tick in ticks:
-        at = axis.signs.index(tick) / (98 - len(axis.label))
-        assert abs(at - float(tick.rstrip("s")) * 1000 / end_ms) < 0.02
+        share_of_width = axis.signs.index(tick) / (98 - len(axis.label))  # Two spaces follow the label.
+        share_of_run = float(tick.rstrip("s")) * 1000 / end_ms
+        assert abs(share_of_width - share_of_run) < 0.02
 
 
 def test_empty_run_is_drawn(store):

@@ -2,6 +2,10 @@
 
 A golden transcript stands beside its experiment in tests/transcripts/. After an intended change, run
 `REWRITE_GOLDEN=1 pytest tests/reports/test_transcript.py`, and review the diff.
+
+In a transcript, `vote n1>n2#2` is the second "vote" message from n1 to n2. Recordings are built by hand with
+`Written` (tests/metrics/written.py), whose times are in milliseconds. The `store` fixture (conftest.py) saves a
+recording and its verdict as a run folder, and reads it back.
 """
 
 import json
