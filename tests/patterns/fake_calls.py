@@ -10,6 +10,8 @@ from chaosctl.node.messages import Message
 
 
 class FakeStore:
+    """A store that keeps every write, synced or not. Tests find missing syncs in the log."""
+
     def __init__(self, log: list[tuple[Any, ...]]) -> None:
         self.rows: dict[str, bytes] = {}
         self._log = log
@@ -32,10 +34,20 @@ class FakeStore:
 
 
 class FakeCalls:
-    """`log` lists the calls of the role in order; `sent` and `replied` pick out its messages."""
+    """Stands in for the node of a role. Time stands still unless a test sets `time`, in seconds.
+
+    `log` lists the calls of the role in order, each as its name and arguments:
+
+        [("put", "vote"), ("sync", "vote"), ("reply", "n2", Vote(...))]
+
+    `sent` and `replied` pick out the messages. To restart a role, create another on the same `FakeCalls`.
+    To make something happen while a role waits, replace `sleep` or `store.sync`.
+    """
 
     def __init__(self, node_id: str, nodes: list[str], options: Any, roles: list[str]) -> None:
-        self.node_id, self.nodes, self.options = node_id, tuple(nodes), options
+        self.node_id = node_id
+        self.nodes = tuple(nodes)
+        self.options = options
         self.placement = dict.fromkeys(roles, self.nodes)
         self.random = Random(0)
         self.log: list[tuple[Any, ...]] = []

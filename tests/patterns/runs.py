@@ -1,4 +1,7 @@
-"""Faults as TOML, and queries of a finished run, that the tests of several patterns share."""
+"""Faults as TOML, and queries of a finished run, that the tests of several patterns share.
+
+A point, such as `n1/role.decision:pre`, is the moment before (`pre`) or after (`post`) a step of a role.
+"""
 
 from tests.conftest import Run
 

@@ -7,6 +7,8 @@ from chaosctl.patterns.tcc import TCC, ResourceManager
 
 
 class Deductions:
+    """In each step, `wanted` maps accounts to changes of their balance. Credits wait until Confirm."""
+
     async def try_(self, transaction, wanted):
         for account, change in sorted(wanted.items()):
             await accounts.change(transaction, account, min(change, 0))

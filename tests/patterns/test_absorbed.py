@@ -1,4 +1,8 @@
-"""All five transaction patterns count the duplicate messages that their participants ignore."""
+"""All five transaction patterns count the duplicate messages that their participants ignore.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 

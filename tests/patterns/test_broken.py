@@ -1,4 +1,9 @@
-"""Every broken variant overrides one step, and has an experiment that it fails."""
+"""Every broken variant overrides one step, and has an experiment that it fails.
+
+A broken variant is a subclass of a role with a planted bug. Its `violates` names the check that must catch it.
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import inspect
 import tomllib

@@ -1,4 +1,11 @@
-"""The bully election (Garcia-Molina 1982, section IV): single members, then whole runs."""
+"""The bully election (Garcia-Molina 1982, section IV): single members, then whole runs.
+
+A member's rank is its number, so n5 outranks all others. `Alive` is the coordinator's heartbeat.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -39,13 +46,14 @@ duration = "{pause_ms}ms"
 """
 
 
-def counts(run, until_ns: int) -> list[int]:
+def election_message_counts(run, until_ns: int) -> list[int]:
     """Count the election, answer and coordinator messages sent until `until_ns`."""
     sent = [row for row in sent_messages(run) if row.time <= until_ns]
     return [sum(row.type == kind for row in sent) for kind in ("election", "answer", "coordinator")]
 
 
 async def member(name: str = "n5", nodes: list[str] = NODES, **options) -> tuple[Member, FakeCalls]:
+    """Return a started member and its fake node, with an empty log."""
     calls = FakeCalls(name, nodes, BullyOptions(**options), ["member"])
     role = Member(calls)
     await role.start()
@@ -54,6 +62,7 @@ async def member(name: str = "n5", nodes: list[str] = NODES, **options) -> tuple
 
 
 async def coordinator(name: str = "n5", **options) -> tuple[Member, FakeCalls]:
+    """Return a member that has won an election, because nobody answered it."""
     role, calls = await member(name, **options)
     await role.start_election()
     calls.log.clear()
@@ -228,7 +237,11 @@ def test_worst_case_message_count_matches_the_paper(nodes, simulate):
     run = simulate(one_election(nodes), seed=1)
     elected_ns = min(row.time for row in run.finished.recording.events if row.event == "became_leader")
     n = nodes
-    assert counts(run, elected_ns) == [n * (n - 1) // 2, (n - 1) * (n - 2) // 2, n - 2]  # Including those to node n.
+    assert election_message_counts(run, elected_ns) == [
+        n * (n - 1) // 2,
+        (n - 1) * (n - 2) // 2,
+        n - 2,
+    ]  # Including those to node n.
 
 
 def test_simultaneous_elections_end_with_the_first_announcement(simulate):
@@ -237,10 +250,10 @@ def test_simultaneous_elections_end_with_the_first_announcement(simulate):
     n = 5
     asked = n * (n - 1) // 2  # Each node asks all higher nodes, and gets an answer from each.
     announced = 2 * (n - 1)  # The highest node announces itself to all, and again to each node that asks.
-    assert counts(run, run.finished.recording.info.load_end_ns) == [asked, asked, announced]
+    assert election_message_counts(run, run.finished.recording.info.load_end_ns) == [asked, asked, announced]
 
 
 def test_best_case_takes_n_minus_1_messages(simulate):
     run = simulate(one_election(5, caller=4, pause_ms=600), seed=1)
     during_pause_ns = 500_000_000
-    assert counts(run, during_pause_ns) == [1, 0, 3]
+    assert election_message_counts(run, during_pause_ns) == [1, 0, 3]

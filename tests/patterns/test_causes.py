@@ -1,10 +1,15 @@
-"""Abort causes: each is the only cause in some experiment, and together they add up to the abort rate."""
+"""Abort causes: each is the only cause in some experiment, and together they add up to the abort rate.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 
 pytestmark = pytest.mark.thorough
 
 UNDECIDED = 'faults[0].when.point="n1/transaction-manager.decision:pre"'
+"""Moves the first fault to just before the manager logs its decision."""
 
 
 def rates(run, phase="all"):

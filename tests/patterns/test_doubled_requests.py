@@ -1,4 +1,9 @@
-"""A duplicated request has one effect, or none if the original was refused."""
+"""A duplicated request has one effect, or none if the original was refused.
+
+A scripted write has the value `[key, value]`. The first two writes are delayed and duplicated, and a third
+overwrites key 0. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 

@@ -1,4 +1,9 @@
-"""The merge laws of CRDTs (Shapiro 2011), on states that random updates and merges reach."""
+"""The merge laws of CRDTs (Shapiro 2011), on states that random updates and merges reach.
+
+The types are `Latest` (a last-writer-wins register), `Siblings` (a multi-value register), `Elements` (an
+add-wins set) and `Counter`. An actor is a replica that updates them. None is the state before any update, and
+`shown()` is what a client reads.
+"""
 
 import msgspec
 import pytest
@@ -11,7 +16,7 @@ ACTORS = ("n1/a", "n2/b", "n3/c")
 
 
 def update(kind, state, actor, number):
-    """Do one update of a type at an actor."""
+    """Return the state after one update by `actor`. `number` chooses the operation and its value."""
     if kind is Latest:
         base = state or Latest()
         return Latest((base.stamp[0] + 1, actor), number)
@@ -27,7 +32,9 @@ def update(kind, state, actor, number):
 def reachable_states(draw, kind):
     """Return the three replicas that a random history of updates and merges ends with."""
     replicas = dict.fromkeys(ACTORS)
-    steps = draw(st.lists(st.tuples(st.sampled_from(ACTORS), st.sampled_from((None, *ACTORS))), max_size=12))
+    actors = st.sampled_from(ACTORS)
+    merge_sources = st.sampled_from((None, *ACTORS))  # None: update instead of merging.
+    steps = draw(st.lists(st.tuples(actors, merge_sources), max_size=12))
     for number, (actor, other) in enumerate(steps):
         if other is None:
             replicas[actor] = update(kind, replicas[actor], actor, number)

@@ -1,4 +1,12 @@
-"""Failure detectors: each rule, the monitor, and the metrics against Chen's closed form."""
+"""Failure detectors: each rule, the monitor, and the metrics against Chen's closed form.
+
+chaosctl/patterns/failure_detector.py explains the rules. Times are in seconds. `heard(now, number)` reports a
+heartbeat, and the node is suspected after `fresh_until`. A mistake is a suspicion of a running node.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import math
 
@@ -35,7 +43,9 @@ def test_nfd_s_counts_from_the_scheduled_send_time():
 
 
 def phi_after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
-    detector, now = PhiAccrual(threshold, 0.1, now=0.0), 0.0
+    """Return a detector that has heard heartbeats at these intervals."""
+    now = 0.0
+    detector = PhiAccrual(threshold, 0.1, now=now)
     for gap in gaps:
         now += gap
         detector.heard(now)
@@ -44,8 +54,11 @@ def phi_after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
 
 def test_phi_accrual_timeout_matches_its_threshold():
     detector = phi_after([0.08, 0.12] * 100, threshold=3.0)
-    deviations = (detector.fresh_until - detector.last - 0.1) / 0.02
-    assert 0.5 * math.erfc(deviations / math.sqrt(2)) == pytest.approx(1e-3, rel=1e-6)
+    mean_gap_s = 0.1
+    standard_deviation_s = 0.02
+    z_score = (detector.fresh_until - detector.last - mean_gap_s) / standard_deviation_s
+    chance_of_a_longer_gap = 0.5 * math.erfc(z_score / math.sqrt(2))
+    assert chance_of_a_longer_gap == pytest.approx(1e-3, rel=1e-6)  # 10 ** -threshold
 
 
 def test_phi_accrual_waits_longer_for_irregular_heartbeats():
@@ -94,7 +107,10 @@ def test_closed_form_matches_a_hand_calculation():
 
 
 def test_detection_time_is_within_its_bound(simulate):
-    heartbeat_ms, shift_ms, suspect_ms, round_trip_ms = 20, 30, 100, 2
+    heartbeat_ms = 20
+    shift_ms = 30
+    suspect_ms = 100
+    round_trip_ms = 2
     nfd = simulate("failure-detector/crash", overrides=[f'system.options={{detector="nfd-s", shift="{shift_ms}ms"}}'])
     assert nfd.metric("detect-time") <= (heartbeat_ms + shift_ms) / 1000
     fixed = simulate("failure-detector/crash", overrides=[f'system.options={{suspect="{suspect_ms}ms"}}'])

@@ -1,4 +1,12 @@
-"""Fencing tokens: the executor, the resource, and both under each election."""
+"""Fencing tokens: the executor, the resource, and both under each election.
+
+The leader's executor writes to a shared resource, with its term as a token. The resource refuses tokens older
+than one it has seen. Error code 11 is "temporarily unavailable".
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -90,9 +98,11 @@ def test_isolated_leader_does_no_damage(pattern, simulate):
 
 
 def test_fencing_refuses_the_writes_of_a_second_leader(simulate):
-    damaged, fenced, ruled = (simulate(f"bully/{name}") for name in ("no-fence", "both-sides-work", "two-sides-work"))
-    assert (damaged.verdict, fenced.verdict, ruled.verdict) == ("fail", "pass", "pass")
+    damaged = simulate("bully/no-fence")
+    fenced = simulate("bully/both-sides-work")
+    majority_rule = simulate("bully/two-sides-work")
+    assert (damaged.verdict, fenced.verdict, majority_rule.verdict) == ("fail", "pass", "pass")
     assert damaged.metric("damaging-writes") > 10
     assert fenced.metric("damaging-writes") == 0
     assert fenced.metric("fenced-writes") > 10
-    assert (ruled.metric("damaging-writes"), ruled.metric("fenced-writes")) == (0, 0)
+    assert (majority_rule.metric("damaging-writes"), majority_rule.metric("fenced-writes")) == (0, 0)

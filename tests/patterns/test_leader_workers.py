@@ -1,4 +1,8 @@
-"""What a leader, its standby and its workers cost and promise, in whole runs."""
+"""What a leader, its standby and its workers cost and promise, in whole runs.
+
+A hot standby gets each change from the leader. A cold one starts from a checkpoint. The `simulate` fixture
+(tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or tests/experiments/.
+"""
 
 from collections import Counter
 

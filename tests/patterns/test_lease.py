@@ -1,4 +1,12 @@
-"""What a lease with fencing tokens promises, of a grantor, a holder, and of all together."""
+"""What a lease with fencing tokens promises, of a grantor, a holder, and of all together.
+
+A holder leads while a majority of the five grantors have granted its token. `asked` is the token that it last
+asked for. A grantor's `lease` is (token, holder).
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -24,6 +32,7 @@ async def start_role(kind: type, name: str = "n1") -> tuple:
 
 
 async def holding() -> tuple[Holder, FakeCalls]:
+    """Return a holder that got the lease at time 0, and its fake node with an empty log."""
     role, calls = await start_role(Holder)
     await role.ask()
     for grantor in ("n1", "n2", "n3"):

@@ -1,4 +1,11 @@
-"""The broker of a message transaction syncs a commit before it announces it, and delivers the message once."""
+"""The broker of a message transaction syncs a commit before it announces it, and delivers the message once.
+
+The producer commits with `end`. If that does not come, the broker checks back. It sends `deliver_parcel` until
+the consumer answers `consumed`, and parks the message as a dead letter after too many attempts.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 from itertools import pairwise
 
@@ -40,7 +47,9 @@ def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
 
 def test_ack_during_a_repeated_commit_counts(simulate):
     """The broker loses a commit in a crash, and the consumer's ack arrives while it syncs that commit again."""
-    restart_ms, check_after_ms, sync_ms = 50, 150, 30
+    restart_ms = 50
+    check_after_ms = 150
+    sync_ms = 30
     mid_sync_ms = restart_ms + check_after_ms + sync_ms // 2
     faults = f"""faults=[
         {{ kind = "delay", match = {{ message = "consumed", nth = 1 }}, amount = "{mid_sync_ms}ms" }},
@@ -59,7 +68,9 @@ def test_ack_during_a_repeated_commit_counts(simulate):
 
 
 def test_redelivery_during_parking_gets_all_attempts(simulate):
-    transfer_ms, max_deliveries, sync_ms = 200, 5, 100  # The first two are set in poison.toml.
+    transfer_ms = 200  # As in poison.toml.
+    max_deliveries = 5  # As in poison.toml.
+    sync_ms = 100
     slow_from_ms = transfer_ms + max_deliveries * RETRY_MS  # Parking starts a few message delays later.
     faults = f"""faults=[
         {{ kind = "disk", mode = "slow", sync = "{sync_ms}ms", target = "n1", at = "{slow_from_ms}ms" }},

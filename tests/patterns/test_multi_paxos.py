@@ -1,4 +1,12 @@
-"""What Multi-Paxos promises ("Paxos Made Simple", section 3): one phase 1 for all, no holes, and no second effect."""
+"""What Multi-Paxos promises ("Paxos Made Simple", section 3): one phase 1 for all, no holes, and no second effect.
+
+A ballot is (round, proposer), and a slot is a position in the log. A command is
+`Command(client, number, operation, key, value)`.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 

@@ -1,4 +1,12 @@
-"""The `order` workload: an order is atomic across three services, and conserves goods and money."""
+"""The `order` workload: an order is atomic across three services, and conserves goods and money.
+
+Goods and money are both accounts. An order moves a unit from `stock/ITEM` to `sold/ITEM`, and its price from a
+`wallet/` to a `revenue/` account. The shop opens with 60 units of each of 4 items. A `gid` identifies a
+transaction, and `GID/back` its compensation.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 
@@ -24,15 +32,15 @@ def balances(run):
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_goods_and_money_are_conserved(pattern, simulate):
     run = simulate(f"{pattern}/order")
-    found = balances(run)
+    final = balances(run)
     for item in range(4):
-        assert found[f"stock/i{item}"] + found[f"sold/i{item}"] == 60
-    earned = sum(balance for account, balance in found.items() if account.startswith("revenue/"))
-    spent = sum(
-        WALLETS.get(pattern, 100) - balance for account, balance in found.items() if account.startswith("wallet/")
-    )
+        assert final[f"stock/i{item}"] + final[f"sold/i{item}"] == 60
+    earned = sum(balance for account, balance in final.items() if account.startswith("revenue/"))
+    opening_balance = WALLETS.get(pattern, 100)
+    wallets = [balance for account, balance in final.items() if account.startswith("wallet/")]
+    spent = sum(opening_balance - balance for balance in wallets)
     assert earned == spent > 0
-    assert found["stock/i0"] == 0
+    assert final["stock/i0"] == 0
     done = [decided for decided in run.events("decided") if decided["decision"] == "commit"]
     assert {len(event["participants"]) for event in (*run.events("began"), *done)} == {3}
 
@@ -98,17 +106,19 @@ def test_payment_without_funds_becomes_a_dead_letter(simulate):
     sold = {event["gid"] for event in run.events("committed") if event["node"] == "n2"}
     assert dead
     assert dead <= sold - paid  # The others are still being retried.
-    found = balances(run)
-    assert sum(60 - found[f"stock/i{item}"] for item in range(4)) == len(sold)
-    assert min(balance for account, balance in found.items() if account.startswith("wallet/")) >= 0
+    final = balances(run)
+    assert sum(60 - final[f"stock/i{item}"] for item in range(4)) == len(sold)
+    assert min(balance for account, balance in final.items() if account.startswith("wallet/")) >= 0
 
 
 def test_damaged_rows_of_orders_are_found_and_repaired(simulate):
     shop = ["system.options={ accounts = 0, items = 4, units = 60, customers = 12, balance = 1000 }"]
     shop += ["system.nodes=3", 'workload.kind="order"', "workload.options={ items = 4, customers = 12 }"]
     operator = 'kind = "operator", command = "damage", target = "n2"'
-    kinds = enumerate(("missing", "duplicate", "amount", "missing-source"))
-    damage = [f'{{ {operator}, arguments = {{ kind = "{kind}" }}, at = "{1100 + 600 * at}ms" }}' for at, kind in kinds]
+    damage = []
+    for number, kind in enumerate(("missing", "duplicate", "amount", "missing-source")):
+        at_ms = 1100 + 600 * number
+        damage.append(f'{{ {operator}, arguments = {{ kind = "{kind}" }}, at = "{at_ms}ms" }}')
     run = simulate("outbox/reconciliation", overrides=[*shop, f"faults=[{', '.join(damage)}]"])
     assert len(run.events("damaged")) == 4
     assert run.verdict == "pass", run.why

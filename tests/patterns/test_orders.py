@@ -1,4 +1,8 @@
-"""Availability, staleness and convergence of the shop, for each placement of its parts."""
+"""Availability, staleness and convergence of the shop, for each placement of its parts.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 
@@ -6,6 +10,7 @@ pytestmark = pytest.mark.thorough
 
 
 def availability(run, f: str) -> float:
+    """Return the availability of the operation `f` during faults, from 0 to 1."""
     return run.metric("availability", phase="faults", f=f)
 
 

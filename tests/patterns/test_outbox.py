@@ -1,4 +1,8 @@
-"""The outbox delivers its messages, and its reconciler classifies and repairs damaged rows."""
+"""The outbox delivers its messages, and its reconciler classifies and repairs damaged rows.
+
+The operator command `damage` corrupts a row on purpose, for the reconciler to find. The `simulate` fixture
+(tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -20,7 +24,9 @@ def test_concurrent_damage_commands_pick_different_rows(seed, simulate):
 
 def test_more_damage_commands_than_rows_are_harmless():
     text = text_of("outbox/explore-damaged")
-    outcome = try_schedule(Attempt(text, 1, (PlacedFault(Place("c1", "transfer", "n1", 1), "drop"),)))
+    first_transfer = Place(node="c1", name="transfer", dest="n1", nth=1)
+    schedule = (PlacedFault(first_transfer, "drop"),)
+    outcome = try_schedule(Attempt(text, seed=1, schedule=schedule))
     assert (outcome.verdict, outcome.missed) == ("pass", False), outcome.why
 
 

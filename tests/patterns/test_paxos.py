@@ -1,4 +1,11 @@
-"""What single-decree Paxos promises ("Paxos Made Simple", sections 2.2 and 2.3), role by role and together."""
+"""What single-decree Paxos promises ("Paxos Made Simple", sections 2.2 and 2.3), role by role and together.
+
+A ballot is (round, proposer), and ballots compare in that order.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -57,6 +64,7 @@ async def acceptor() -> tuple[Acceptor, FakeCalls]:
 
 
 async def proposer(value: int) -> tuple[Proposer, FakeCalls]:
+    """Return a proposer that has sent its prepares for `value`, and its fake node with an empty log."""
     calls = calls_of_three()
     role = Proposer(calls)
     await role.start()

@@ -1,4 +1,8 @@
-"""A placement is rejected if a role could never serve in it."""
+"""A placement is rejected if a role could never serve in it.
+
+A placement says which nodes run each role. Each test changes that of a named experiment, in the syntax of
+`--set`.
+"""
 
 import pytest
 

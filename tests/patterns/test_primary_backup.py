@@ -1,4 +1,11 @@
-"""Primary-backup: writes need both replicas, each view has one promotion, and an old primary is fenced."""
+"""Primary-backup: writes need both replicas, each view has one promotion, and an old primary is fenced.
+
+A view is `View(number, primary, backup)`. `entries` maps each key to (number of the write, value).
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 

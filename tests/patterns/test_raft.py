@@ -1,4 +1,12 @@
-"""What Raft's election promises (thesis, chapter 3 and sections 6.4, 9.6), of one voter and of five."""
+"""What Raft's election promises (thesis, chapter 3 and sections 6.4, 9.6), of one voter and of five.
+
+`last_log` is the (term, index) at which a candidate's log ends. A leader numbers its heartbeats in rounds.
+PLAIN is Raft without pre-vote and check-quorum.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -48,6 +56,7 @@ at = "200ms"
 
 
 async def voter(options: RaftOptions = PLAIN) -> tuple[Voter, FakeCalls]:
+    """Return n1 as a new follower, and its fake node with an empty log."""
     calls = FakeCalls("n1", NODES, options, ["voter"])
     role = Voter(calls)
     await role.start()
@@ -56,6 +65,7 @@ async def voter(options: RaftOptions = PLAIN) -> tuple[Voter, FakeCalls]:
 
 
 async def leader(options: RaftOptions = PLAIN) -> tuple[Voter, FakeCalls]:
+    """Return n1 as the leader of term 1, and its fake node with an empty log."""
     role, calls = await voter(options)
     await role.become_candidate()
     for other in ("n2", "n3"):

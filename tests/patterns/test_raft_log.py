@@ -1,4 +1,12 @@
-"""What Raft's log replication promises (Ongaro and Ousterhout 2014, sections 5.3 and 5.4)."""
+"""What Raft's log replication promises (Ongaro and Ousterhout 2014, sections 5.3 and 5.4).
+
+A, B and C are log entries of the terms 1, 2 and 3. Indexes start at 1. For a read, `AskSlot` asks the leader
+which index must be applied first.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 import pytest
 
@@ -10,6 +18,7 @@ A, B, C = (Entry(term, Command("c1", term, "write", 0, term)) for term in (1, 2,
 
 
 async def replica(*log: Entry, term: int = 0) -> tuple[Replica, FakeCalls]:
+    """Return n1 as a follower that started with this log and term on its disk."""
     calls = FakeCalls("n1", ["n1", "n2", "n3"], RaftLogOptions(), ["voter", "store"])
     calls.store.put("vote", (term, ""))
     for index, entry in enumerate(log, 1):
@@ -21,6 +30,7 @@ async def replica(*log: Entry, term: int = 0) -> tuple[Replica, FakeCalls]:
 
 
 async def leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
+    """Return n1 as the leader of `term`. It has appended a no-op to `log`."""
     role, calls = await replica(*log, term=term - 1)
     await role.become_candidate()
     await role.count_vote(term, "n2")
@@ -30,6 +40,7 @@ async def leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
 
 
 def append(entries: list[Entry], previous: tuple[int, int], term: int = 3, committed: int = 0) -> AppendEntries:
+    """Return a request from n2. `previous` is the (term, index) of the entry before `entries`."""
     return AppendEntries(src="n2", term=term, round=1, prev_log=previous, entries=entries, leader_commit=committed)
 
 

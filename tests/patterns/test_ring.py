@@ -1,4 +1,12 @@
-"""What an election on a ring promises (Chang and Roberts 1979), of one member and of several."""
+"""What an election on a ring promises (Chang and Roberts 1979), of one member and of several.
+
+A `Token` carries a candidate around the ring, and a member that gets its own back has won. It then sends
+`Elected` around, which lists the members that it has `passed`. Each such trip is a circuit.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 from fractions import Fraction
 from itertools import permutations
@@ -40,6 +48,7 @@ class RingCalls(FakeCalls):
 
     @property
     def passed_on(self) -> list[tuple]:
+        """The destination and message of each RPC, in order."""
         return [(entry[1], entry[2]) for entry in self.log if entry[0] == "rpc"]
 
 

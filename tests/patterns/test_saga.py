@@ -1,4 +1,12 @@
-"""Guarantees and costs of a saga, one transfer at a time."""
+"""Guarantees and costs of a saga, one transfer at a time.
+
+n1 orchestrates. The account a0 is on n2 and a1 on n3, and both open with 100. A `gid` identifies a transfer,
+and `GID/back` its compensation. A point, such as `n1/role.decision:pre`, is the moment before (`pre`) or after
+(`post`) a step of a role.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 

@@ -1,4 +1,13 @@
-"""One account in a partitioned cluster: every side pays out, unless the majority rule stops it."""
+"""One account in a partitioned cluster: every side pays out, unless the majority rule stops it.
+
+CASES are named after the sizes of their sides. Each has two experiments: `CASE-both-serve` without the rule,
+and `CASE-refuses` with it. An account is a list of `Entry(number, amount)`. A new leader takes it over with
+`Ask`, and replicas answer with what they `Have`.
+
+Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
+does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
+experiments/ or tests/experiments/.
+"""
 
 from pathlib import Path
 
@@ -76,7 +85,8 @@ def test_files_of_a_split_brain_differ_in_one_line_of_the_system():
 def test_demo_files_differ_only_in_the_majority_rule(simulate):
     folder = Path(__file__).parents[2] / "examples" / "split-brain"
     texts = [(folder / f"{name}.toml").read_text() for name in ("both-sides-serve", "smaller-side-refuses")]
-    changed = [pair for pair in zip(*(text.splitlines() for text in texts), strict=True) if pair[0] != pair[1]]
+    without_rule, with_rule = (text.splitlines() for text in texts)
+    changed = [(old, new) for old, new in zip(without_rule, with_rule, strict=True) if old != new]
     assert changed == [('rule = "none"', 'rule = "majority"')]
     both, refuses = (simulate(text) for text in texts)
     assert both.violated >= {"acknowledged-kept", "never-overdrawn"}

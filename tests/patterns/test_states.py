@@ -1,4 +1,9 @@
-"""`monotone-states` names the illegal transition of a broken variant."""
+"""`monotone-states` names the illegal transition of a broken variant.
+
+c1-1 is the first transaction of client c1. An empty rollback undoes a step that has not arrived yet. The
+`simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 

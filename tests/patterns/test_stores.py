@@ -1,4 +1,9 @@
-"""The CAP trade-off of each replicated store in the same partition."""
+"""The CAP trade-off of each replicated store in the same partition.
+
+The options n, r and w are the number of replicas of a key, and how many must answer a read and a write. The
+`simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 
@@ -57,7 +62,9 @@ def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
     assert run.verdict == "pass"
     assert run.metric("stale-reads") == 0
     holders = {(event["key"], event["node"]) for event in run.events("stored")}
-    assert {sum(key == wanted for key, _ in holders) for wanted in ("0", "1", "2")} == {2}
+    for wanted in ("0", "1", "2"):
+        nodes = {node for key, node in holders if key == wanted}
+        assert len(nodes) == 2
 
 
 @pytest.mark.parametrize(

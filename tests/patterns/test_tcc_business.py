@@ -1,4 +1,7 @@
-"""`tcc` is a framework: another business, in a few lines, keeps the same promises under the same faults."""
+"""`tcc` is a framework: another business, in a few lines, keeps the same promises under the same faults.
+
+That business is in tcc_deductions.py. The fixtures `install` and `simulate` are in tests/conftest.py.
+"""
 
 import pytest
 

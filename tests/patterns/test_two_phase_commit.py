@@ -1,4 +1,14 @@
-"""Guarantees and costs of two-phase commit with presumed abort, one transfer at a time."""
+"""Guarantees and costs of two-phase commit with presumed abort, one transfer at a time.
+
+n1 is the transaction manager. The account a0 is on n2 and a1 on n3, and both open with 100. `ONE_TRANSFER % 10`
+moves 10 from a0 to a1. A guarantor is a third account, which is only read.
+
+A point, such as `n1/role.decision:pre`, is the moment before (`pre`) or after (`post`) a step of a role. A
+`Mutant` plants a bug by replacing lines of a role.
+
+The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
+tests/experiments/.
+"""
 
 import pytest
 
@@ -22,7 +32,8 @@ value = { from = "a0", to = "a1", amount = %d }
 """
 
 
-def operator(command: str, at: str) -> str:
+def heuristic(command: str, at: str) -> str:
+    """Return a fault in which an operator makes n2 "commit" or "abort" on its own: a heuristic decision."""
     return f'[[faults]]\nkind = "operator"\ncommand = "{command}"\ntarget = "n2"\nat = "{at}"\n'
 
 
@@ -160,7 +171,7 @@ def test_prepare_after_the_abort_is_rolled_back(simulate):
 @pytest.mark.parametrize(("command", "mixed"), [("abort", ["n2"]), ("commit", [])])
 def test_wrong_heuristic_decision_is_reported(command, mixed, simulate):
     run = simulate(
-        ONE_TRANSFER % 10 + crash("n1/transaction-manager.decision:post", "400ms") + operator(command, "400ms"), seed=1
+        ONE_TRANSFER % 10 + crash("n1/transaction-manager.decision:post", "400ms") + heuristic(command, "400ms"), seed=1
     )
     assert [event["node"] for event in run.events("heuristic_mixed")][:1] == mixed
     assert ("atomic-commit" in run.violated) == bool(mixed)
@@ -169,7 +180,7 @@ def test_wrong_heuristic_decision_is_reported(command, mixed, simulate):
 @pytest.mark.parametrize(("command", "mixed"), [("commit", ["n2"]), ("abort", [])])
 @pytest.mark.parametrize("crashes", [False, True])
 def test_wrong_heuristic_decision_is_reported_under_presumed_abort(command, mixed, crashes, simulate):
-    faults = crash("n1/transaction-manager.decision:pre", "400ms") + operator(command, "300ms")
+    faults = crash("n1/transaction-manager.decision:pre", "400ms") + heuristic(command, "300ms")
     if crashes:  # n2 crashes before it learns the outcome, and must find the heuristic decision on disk.
         faults += '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "400ms"\nrestart_after = "100ms"\n'
     run = simulate(ONE_TRANSFER % 10 + faults, seed=1)
@@ -178,7 +189,7 @@ def test_wrong_heuristic_decision_is_reported_under_presumed_abort(command, mixe
 
 
 def test_heuristic_decision_survives_a_crash(simulate):
-    faults = crash("n1/transaction-manager.decision:post", "400ms") + operator("abort", "300ms")
+    faults = crash("n1/transaction-manager.decision:post", "400ms") + heuristic("abort", "300ms")
     run = simulate(ONE_TRANSFER % 10 + faults + crash("n2/resource-manager.heuristic:post", "50ms"), seed=1)
     assert outcomes_by_node(run) == {"n2": {"aborted"}, "n3": {"committed"}}
     assert [event["node"] for event in run.events("heuristic_mixed")] == ["n2"]
@@ -186,29 +197,34 @@ def test_heuristic_decision_survives_a_crash(simulate):
 
 def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(simulate):
     twice = '[[faults]]\nkind = "duplicate"\nmatch = { message = "commit", to = "n2", nth = 1 }\n'
-    faults = crash("n1/transaction-manager.decision:post", "400ms") + operator("commit", "300ms") + twice
+    faults = crash("n1/transaction-manager.decision:post", "400ms") + heuristic("commit", "300ms") + twice
     run = simulate(ONE_TRANSFER % 10 + faults, seed=1)
     assert not run.events("heuristic_mixed")
     assert not run.violated, run.why
 
 
 def test_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate):
-    opposite_transfers = (
-        ONE_TRANSFER % 10
-        + """
+    opposite_transfer = """
 [[workload.script]]
 at = "200ms"
 node = "n1"
 f = "transfer"
 value = { from = "a1", to = "a0", amount = 10 }
 """
-    )
-    late = "".join(
-        f'[[faults]]\nkind = "delay"\namount = "10ms"\nat = "100ms"\nduration = "500ms"\n'
-        f'match = {{ message = "prepare", to = "{node}", nth = {nth} }}\n'
-        for node, nth in (("n3", 1), ("n2", 2))
-    )
-    run = simulate(opposite_transfers + late, seed=1)
+
+    def late_prepare(node, nth):
+        return f"""
+[[faults]]
+kind = "delay"
+amount = "10ms"
+at = "100ms"
+duration = "500ms"
+match = {{ message = "prepare", to = "{node}", nth = {nth} }}
+"""
+
+    # Each transfer is late at a different node, so each locks one account and waits for the other.
+    late = late_prepare("n3", nth=1) + late_prepare("n2", nth=2)
+    run = simulate(ONE_TRANSFER % 10 + opposite_transfer + late, seed=1)
     assert {event["why"] for event in run.events("voted_no")} == {"a row is locked"}
     assert not run.violated, run.why
     assert final_balances(run) == {"a0": 100, "a1": 100}
