@@ -1,4 +1,8 @@
-"""Baselines detect regressions, report other changes, and reject invalid files."""
+"""Baselines detect regressions, report other changes, and reject invalid files.
+
+A baseline stores the verdicts and metrics of 20 seeds of an experiment. Metrics are named `metric/phase`.
+SHORT_PAXOS is called "ask", so its baseline is ask.baseline.json.
+"""
 
 import json
 import re
@@ -24,9 +28,12 @@ WITH_BASELINE = [name for name, path in EXPERIMENTS.items() if path_of(path).is_
 
 def baseline(verdict="pass", violated=(), **metrics):
     """Return a baseline of 20 seeds. `latency_p50__all` sets "latency-p50/all", to a list or to one value for all."""
-    named = {name.replace("__", "/").replace("_", "-"): values for name, values in metrics.items()}
+    values = {}
+    for keyword, given in metrics.items():
+        name = keyword.replace("__", "/").replace("_", "-")
+        values[name] = given if isinstance(given, list) else [given] * 20
+
     seed = SeedVerdict(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
-    values = {name: given if isinstance(given, list) else [given] * 20 for name, given in named.items()}
     return Baseline(format=2, experiment="", seeds=[seed] * 20, metrics=values)
 
 
@@ -76,7 +83,8 @@ def test_regression_must_be_significant(tolerance):
 
 
 def test_insignificant_change_is_reported():
-    before, now = [5.0 + number for number in range(20)], [25.0 - number for number in range(20)]
+    before = [5.0 + number for number in range(20)]
+    now = [25.0 - number for number in range(20)]
     found = changes(baseline(takeover_time__all=before), baseline(takeover_time__all=now), tolerance=None)
     text = render(BaselineComparison(experiment="x", file="x", worse=0, changes=found), symbols_for("utf-8"))
     assert "Chance explains this: the seeds of the baseline gave 5 s to 24 s" in text

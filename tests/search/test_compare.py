@@ -1,4 +1,8 @@
-"""`chaosctl compare` runs the same seeds for every variant, and marks only significant differences."""
+"""`chaosctl compare` runs the same seeds for every variant, and marks only significant differences.
+
+A comparison has a column per variant, and a column has an outcome per seed. Each column is rated against the
+first. Most tests write the outcomes by hand. `as_document` turns a comparison into what `--json` prints.
+"""
 
 import json
 
@@ -36,16 +40,25 @@ def label(value, key=""):
 
 def comparison_of(*columns, runtime="simulation", **options):
     """Return a comparison of columns, each a list of outcomes."""
-    made = [Column(label(f"column-{number}"), (), experiment()) for number in range(len(columns))]
-    for column, outcomes in zip(made, columns, strict=True):
-        column.outcomes = {each.seed: each for each in outcomes}
-    return Comparison(made, range(max(map(len, columns))), runtime, **options)
+    filled_columns = []
+    for number, outcomes in enumerate(columns):
+        column = Column(label(f"column-{number}"), (), experiment())
+        column.outcomes = {result.seed: result for result in outcomes}
+        filled_columns.append(column)
+
+    seeds = range(max(len(outcomes) for outcomes in columns))
+    return Comparison(filled_columns, seeds, runtime, **options)
 
 
 def rating(first, other, name="availability__all"):
     """Return how the values `other` are rated against the values `first`."""
-    sides = [[outcome(seed, **{name: value}) for seed, value in enumerate(values)] for values in (first, other)]
-    return as_document(comparison_of(*sides))["metrics"][0]["values"][1]["rating"]
+
+    def column_of(values):
+        return [outcome(seed, **{name: value}) for seed, value in enumerate(values)]
+
+    document = as_document(comparison_of(column_of(first), column_of(other)))
+    _first_cell, other_cell = document["metrics"][0]["values"]
+    return other_cell["rating"]
 
 
 def chaosctl(*arguments):
@@ -160,8 +173,8 @@ def test_wide_table_is_split():
 
 
 def test_short_table_layout():
-    fast, slow = [outcome(0, takeover_time__all=0.1, lost_writes__all=0)], [outcome(0, takeover_time__all=0.4)]
-    slow[0].metrics["lost-writes/all"] = 0
+    fast = [outcome(0, takeover_time__all=0.1, lost_writes__all=0)]
+    slow = [outcome(0, takeover_time__all=0.4, lost_writes__all=0)]
     document = as_document(comparison_of(fast, slow))
     for column, pattern in zip(document["columns"], ("raft", "bully"), strict=True):
         column["label"] = label(pattern, key="pattern")
@@ -285,7 +298,9 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     ids=["the largest", "a busy machine repeats all, once", "a failure is kept"],
 )
 def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tmp_path):
-    used, chosen, finished = [], iter([1, 4]), run_in_simulation(plan_of(SHORT_PAXOS, 0), None)
+    used = []  # The slowdown of each run.
+    chosen = iter([1, 4])  # The slowdown that each column would need alone.
+    finished = run_in_simulation(plan_of(SHORT_PAXOS, 0), None)
 
     def run(_plan, _results, slowdown):
         word = verdicts[len(used)]

@@ -1,4 +1,7 @@
-"""A Dask cluster gives the same results as a local pool, even if a worker is killed."""
+"""A Dask cluster gives the same results as a local pool, even if a worker is killed.
+
+`pool.run(jobs)` yields (job, result) pairs. The result is `Died` if the job raised. Small jobs are in jobs.py.
+"""
 
 import json
 import os
@@ -21,6 +24,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 @pytest.fixture(scope="module")
 def address():
+    """Start a cluster of two worker processes, and yield the address of its scheduler."""
     with distributed.LocalCluster(
         n_workers=2, threads_per_worker=1, processes=True, dashboard_address=None, silence_logs=50
     ) as cluster:
@@ -38,10 +42,12 @@ def test_killed_worker_loses_no_job(address):
 
 def test_a_cluster_gives_the_same_results_as_this_machine(address):
     trials = [Trial(text_of("paxos/own-value"), seed) for seed in range(6)]
-    remote, local = (
-        {trial.seed: (result.verdict, result.why, result.metrics) for trial, result in pool.run(trials)}
-        for pool in (DaskPool(run_trial, address), Pool(run_trial, workers=1))
-    )
+
+    def results_of(pool):
+        return {trial.seed: (result.verdict, result.why, result.metrics) for trial, result in pool.run(trials)}
+
+    remote = results_of(DaskPool(run_trial, address))
+    local = results_of(Pool(run_trial, workers=1))
     assert remote == local
 
 

@@ -1,4 +1,8 @@
-"""The determinism check locates planted leaks, and finds none in the built-in experiments."""
+"""The determinism check locates planted leaks, and finds none in the built-in experiments.
+
+The check runs each seed twice and compares the traces. A leak is anything besides the seed that affects a run.
+leaky.py has one variant for each kind.
+"""
 
 import pytest
 
@@ -26,6 +30,7 @@ pytestmark = pytest.mark.thorough  # Two processes are started for each.
 
 
 def differences(text, seeds, trace=None):
+    """Return the first difference between the two runs of each seed, or None for a seed without one."""
     trials = [Trial(text, seed) for seed in range(seeds)]
     return dict(check_determinism(trials, 2, trace))
 

@@ -1,4 +1,10 @@
-"""`explore` finds the bugs of broken variants, and none in correct patterns."""
+"""`explore` finds the bugs of broken variants, and none in correct patterns.
+
+An exploration first runs without faults: the baseline. That shows the places, each written as
+`Place(node, point or message, destination, nth)`. Then it tries schedules of one fault (singles) or two (pairs)
+at these places. A schedule is missed if a fault's place is never reached, and a counterexample if a check
+fails.
+"""
 
 import json
 from collections.abc import Iterable, Iterator
@@ -71,12 +77,10 @@ def violated_by(exploration: Exploration) -> set[str]:
 @pytest.mark.thorough
 def test_all_single_faults_take_effect_and_pass() -> None:
     exploration = explore_two_phase_commit()
-    assert (
-        exploration.baseline.verdict,
-        exploration.counterexamples,
-        dict(exploration.unknown),
-        exploration.missed,
-    ) == ("pass", [], {}, 0)
+    assert exploration.baseline.verdict == "pass"
+    assert exploration.counterexamples == []
+    assert dict(exploration.unknown) == {}
+    assert exploration.missed == 0
     assert exploration.passed == exploration.singles.tried == exploration.singles.total > 100
     assert exploration.exit_code == ExitCode.PASSED
 
@@ -122,7 +126,8 @@ def test_operator_command_does_not_hide_a_missed_fault() -> None:
 
 def test_counterexample_keeps_operator_commands(tmp_path: Path) -> None:
     exploration = explore_file("message-transaction/explore-poison", Breadth(limit=1))
-    counterexample = Counterexample((PlacedFault(exploration.baseline.places[0][1], "drop"),), ("nothing-left",), "why")
+    _, first_place = exploration.baseline.places[0]
+    counterexample = Counterexample((PlacedFault(first_place, "drop"),), ("nothing-left",), "why")
     exploration.counterexamples.append(counterexample)
     written = load_file(write_files(exploration, tmp_path)[counterexample.schedule], catalogue())
     assert [fault.kind for fault in written.faults] == ["operator", "loss"]
@@ -142,9 +147,8 @@ def test_counterexample_reproduces(tmp_path: Path) -> None:
     exploration = explore_two_phase_commit("system.broken=log-after-send")
     shortest = exploration.counterexamples[0]
     path = write_files(exploration, tmp_path)[shortest.schedule]
-    assert [len(counterexample.schedule) for counterexample in exploration.counterexamples] == [1] * len(
-        exploration.counterexamples
-    )
+    for counterexample in exploration.counterexamples:
+        assert len(counterexample.schedule) == 1
     experiment = load_file(path, catalogue())
     _, verdict = judge_in_simulation(plan_of(experiment, experiment.seed or 0, TWO_PHASE_COMMIT), messages_wanted=False)
     assert tuple(name for name, check in verdict.checks.items() if check.valid == "fail") == shortest.violated

@@ -1,4 +1,7 @@
-"""`chaosctl compare --command OLD --command NEW` exits with 1 exactly if the new program is worse."""
+"""`chaosctl compare --command OLD --command NEW` exits with 1 exactly if the new program is worse.
+
+The results of a program are written as (failed checks, number of seeds by verdict). "broken" is a run error.
+"""
 
 from pathlib import Path
 
@@ -19,7 +22,7 @@ FAILS = (("set-full",), {"fail": 4})
 
 def document(*columns, rating=""):
     """Return a comparison document. A column is (failed checks, verdict counts). `rating` rates the new program."""
-    made = [
+    column_documents = [
         {
             "label": [{"key": "", "value": f"./{number}"}],
             "violated": dict.fromkeys(violated, 1),
@@ -30,7 +33,7 @@ def document(*columns, rating=""):
     ]
     values = [{"median": 1.0}, *({"median": 0.5, "difference": -0.5, "rating": rating} for _ in columns[1:])]
     metric = {"metric": "availability", "phase": "all", "slice": [], "values": values}
-    return {"columns": made, "metrics": [metric], "seeds": 4, "is_interrupted": False}
+    return {"columns": column_documents, "metrics": [metric], "seeds": 4, "is_interrupted": False}
 
 
 @pytest.mark.parametrize(

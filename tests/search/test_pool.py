@@ -1,4 +1,8 @@
-"""A pool reports every job exactly once, and identifies jobs that crash their worker."""
+"""A pool reports every job exactly once, and identifies jobs that crash their worker.
+
+`Pool(function).run(jobs)` yields (job, result) pairs in any order. The result is `Died` if the function raised
+or its worker ended. The functions are in jobs.py, where workers can import them.
+"""
 
 import os
 import re
@@ -20,9 +24,8 @@ def test_each_job_has_one_result():
 def test_crashing_jobs_are_identified():
     results = list(Pool(jobs.square_or_crash, workers=2).run(range(200)))
     assert len(results) == 200
-    assert {job: result.how for job, result in results if isinstance(result, Died)} == dict.fromkeys(
-        jobs.CRASHING_JOBS, "its worker ended with status 3"
-    )
+    deaths = {job: result.how for job, result in results if isinstance(result, Died)}
+    assert deaths == dict.fromkeys(jobs.CRASHING_JOBS, "its worker ended with status 3")
     assert all(result == job * job for job, result in results if not isinstance(result, Died))
 
 
@@ -68,9 +71,11 @@ def test_close_does_not_wait_for_running_jobs():
 
 
 def test_environment_sets_the_hash_seed():
-    hashes = {
-        next(Pool(jobs.hash_of, workers=1, environment={"PYTHONHASHSEED": seed}).run(["x"]))[1] for seed in ("1", "2")
-    }
+    hashes = set()
+    for seed in ("1", "2"):
+        pool = Pool(jobs.hash_of, workers=1, environment={"PYTHONHASHSEED": seed})
+        _job, hash_of_x = next(pool.run(["x"]))
+        hashes.add(hash_of_x)
     assert len(hashes) == 2
 
 

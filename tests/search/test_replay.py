@@ -83,7 +83,7 @@ def test_a_replay_does_not_modify_the_recording(recorded):
 
 
 def change_line(path, number, key, value):
-    """Give one row another value, and return the row."""
+    """Set `key` to the JSON text `value` in line `number` of a log, counted from 1. Return the new line."""
     lines = read_log(path).decode().splitlines()
     row = json.loads(lines[number - 1])
     assert key in row

@@ -1,4 +1,8 @@
-"""Shrink keeps what makes a run fail, and nothing else."""
+"""Shrink keeps what makes a run fail, and nothing else.
+
+In PLANTED, the manager sends its decision before it logs it. Only the fault "guilty" is needed to show that.
+The other faults, the slow link, and most nodes and clients are there to be removed.
+"""
 
 import json
 from itertools import count
@@ -70,6 +74,7 @@ def planted(*overrides: str) -> Experiment:
 
 @pytest.fixture(scope="module")
 def shrunk() -> Shrunk:
+    """Shrink PLANTED with its own seed, once for all tests."""
     return shrink(planted(), 2, Budget())
 
 

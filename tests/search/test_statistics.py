@@ -1,4 +1,7 @@
-"""Significance tests and confidence intervals agree with arithmetic and published tables."""
+"""Significance tests and confidence intervals agree with arithmetic and published tables.
+
+A sample maps each seed to the value of a metric. Two samples are paired by seed.
+"""
 
 import pytest
 
@@ -16,7 +19,8 @@ def samples(seed, difference):
     random = stream(seed, "test")
     shared = {number: random.gauss(0, 5) for number in range(20)}
     first = {number: 100 + noise + random.gauss(0, 1) for number, noise in shared.items()}
-    return first, {number: 100 + difference + noise + random.gauss(0, 1) for number, noise in shared.items()}
+    second = {number: 100 + difference + noise + random.gauss(0, 1) for number, noise in shared.items()}
+    return first, second
 
 
 @pytest.mark.parametrize("difference", [0, 8])

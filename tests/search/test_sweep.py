@@ -1,4 +1,9 @@
-"""A sweep resumes after an interrupt, groups its failures, and bounds the failure rate."""
+"""A sweep resumes after an interrupt, groups its failures, and bounds the failure rate.
+
+A sweep runs one experiment with many seeds, and logs each result in the file SEEDS. `earlier` counts the
+results that it took from that log. `passed`, `failed` and `unknown` build the result of a seed without running
+it.
+"""
 
 import pytest
 
@@ -16,7 +21,9 @@ class InlinePool:
     """Runs trials in this process, or returns preset results. `seeds_run` records their seeds."""
 
     def __init__(self, result_for=None, *, interrupted_after=None):
-        self.result_for, self.seeds_run, self.interrupted_after = result_for, [], interrupted_after
+        self.result_for = result_for
+        self.interrupted_after = interrupted_after
+        self.seeds_run = []
 
     def run(self, jobs, _seconds=None):
         for job in jobs:
@@ -28,6 +35,7 @@ class InlinePool:
 
 @pytest.fixture
 def experiment():
+    """Return an experiment with a planted bug, which expects a failure."""
     return load(text_of("paxos/own-value"), catalogue())
 
 
@@ -67,16 +75,16 @@ def test_interrupted_sweep_resumes(experiment, tmp_path):
     second = run_sweep(experiment, Search(count=4), resumed, tmp_path)
     assert resumed.seeds_run == [2, 3]
     uninterrupted = run_sweep(experiment, Search(count=4), InlinePool(), tmp_path / "elsewhere")
-    assert [without_wall_time(result) for result in second.having("fail")] == [
-        without_wall_time(each) for each in uninterrupted.having("fail")
-    ]
+    expected_failures = [without_wall_time(result) for result in uninterrupted.having("fail")]
+    assert [without_wall_time(result) for result in second.having("fail")] == expected_failures
     assert (second.earlier, second.exit_code) == (2, ExitCode.PASSED)
 
 
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])
 def test_changed_sweep_starts_again(change, experiment, tmp_path, monkeypatch):
     run_sweep(experiment, Search(count=3), InlinePool(passed), tmp_path)
-    search, workers = Search(count=3, swarm=change == "swarm"), InlinePool(passed)
+    search = Search(count=3, swarm=change == "swarm")
+    workers = InlinePool(passed)
     if change == "text":
         experiment = experiment.model_copy(update={"duration": 0.7})
     if change == "code":
@@ -99,7 +107,8 @@ def test_until_fail_stops_at_the_first_failure(correct, tmp_path):
     def result_for(seed):
         return failed(seed, "agreement") if seed == 4 else passed(seed)
 
-    search, workers = Search(count=None, until_fail=True), InlinePool(result_for)
+    search = Search(count=None, until_fail=True)
+    workers = InlinePool(result_for)
     assert run_sweep(correct, search, workers, tmp_path).exit_code is ExitCode.REGRESSED
     assert workers.seeds_run == [0, 1, 2, 3, 4]
     resumed = InlinePool(result_for)
