@@ -1,4 +1,7 @@
-"""Finds every process that a test started, even an orphan, by a mark in its environment."""
+"""Finds every process that a test started, even an orphan, by a mark in its environment.
+
+A test sets the variable MARK to a random value, and all processes that it starts inherit it.
+"""
 
 import os
 import time
@@ -7,10 +10,11 @@ from pathlib import Path
 from tests.conftest import HANG_TIMEOUT_S
 
 MARK = "CHAOSCTL_TEST_MARK"
+ACCESS_MODES = {os.O_RDONLY: "r", os.O_WRONLY: "w", os.O_RDWR: "rw"}
 
 
 def marked(mark: str) -> list[str]:
-    """Return the command lines of living processes (zombies have none) that carry the mark."""
+    """Return "PID: command line" for each living process that carries the mark. Zombies have no environment."""
     wanted = f"{MARK}={mark}".encode()
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
@@ -35,11 +39,13 @@ def children_of(parent: int) -> list[int]:
     children = []
     for path in Path("/proc").glob("[0-9]*/stat"):
         try:
-            name, _, fields = path.read_text().rpartition(")")
+            _, _, fields = path.read_text().rpartition(")")
         except OSError:
             continue
-        if int(fields.split()[1]) == parent:
-            children.append(int(name.split()[0]))
+        # The format is "PID (command) state PPID ...", and the command may contain parentheses.
+        _state, parent_pid, *_ = fields.split()
+        if int(parent_pid) == parent:
+            children.append(int(path.parent.name))
     return children
 
 
@@ -49,6 +55,8 @@ def open_pipes_and_sockets(pid: int) -> dict[str, set[str]]:
     for path in Path("/proc", str(pid), "fd").iterdir():
         name = os.readlink(path)
         if path.name != "2" and name.startswith(("pipe:", "socket:")):
-            flags = Path("/proc", str(pid), "fdinfo", path.name).read_text().split("flags:")[1].split()[0]
-            held.setdefault(name, set()).add(("r", "w", "rw")[int(flags, 8) & os.O_ACCMODE])
+            info = Path("/proc", str(pid), "fdinfo", path.name).read_text()
+            octal_flags = info.split("flags:")[1].split()[0]
+            mode = ACCESS_MODES[int(octal_flags, 8) & os.O_ACCMODE]
+            held.setdefault(name, set()).add(mode)
     return held

@@ -1,4 +1,8 @@
-"""Minimal node programs, and a driver that runs them in a simulation."""
+"""Minimal node programs, and a driver that runs them in a simulation.
+
+A scenario is an async function that acts as the runner: it starts, pauses and kills nodes, and delivers lines
+to them. A program is what runs on a node. Times are in nanoseconds, so `5 * MS` is five milliseconds.
+"""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -54,7 +58,10 @@ class Echo:
 
 @dataclass
 class Output:
-    """The output and the exits of a run's nodes, in order."""
+    """What the nodes of a run did, in order.
+
+    `lines` has (node, line), `exits` has (node, incarnation, status), and `log` has both as text.
+    """
 
     lines: list[tuple[str, bytes]] = field(default_factory=list)
     exits: list[tuple[str, int, int]] = field(default_factory=list)
@@ -73,6 +80,7 @@ class Output:
 
 
 def launch(node: str = "n1", incarnation: int = 0, *, wipe: bool = False, **settings: Any) -> Launch:
+    """Describe a start of a node. `incarnation` counts its earlier starts, and `wipe` empties its disk."""
     return Launch(node, incarnation, None, Settings(incarnation=incarnation, **settings), wipe)
 
 

@@ -1,4 +1,7 @@
-"""No process outlives the runner, whichever signal ends it."""
+"""No process outlives the runner, whichever signal ends it.
+
+The runner is victim.py, whose nodes are hard to clean up. leftovers.py finds its processes by their mark.
+"""
 
 import os
 import random
@@ -25,6 +28,7 @@ TRIO_IDLE_THREAD_TIMEOUT_S = 10
 
 
 def signals_with_delays():
+    """Return (signal, seconds until it is sent) pairs, the same in every test session."""
     rng = random.Random(2024)
     return [(number, round(rng.uniform(*STARTUP_RANGE_S), 3)) for number in SIGNALS]
 

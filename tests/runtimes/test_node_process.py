@@ -1,4 +1,8 @@
-"""A built-in node as a standalone process that speaks Maelstrom's protocol on stdin and stdout."""
+"""A built-in node as a standalone process that speaks Maelstrom's protocol on stdin and stdout.
+
+Keyword arguments of `start_node` are the node's settings. "fly" is a message type that no pattern knows, so the
+node answers it with an error.
+"""
 
 import json
 import os
@@ -26,8 +30,8 @@ class NodeProcess:
         command = [sys.executable, *arguments, "-m", "chaosctl.node", pattern]
         pipe = subprocess.PIPE
         self.popen = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment)
-        self.lines = []
-        self._rest = b""
+        self.unread_bodies = []
+        self._partial_line = b""
 
     def send(self, *bodies, src="c1"):
         lines = [json.dumps({"src": src, "dest": "n1", "body": body}) for body in bodies]
@@ -41,15 +45,15 @@ class NodeProcess:
         """Read until a body of this type comes, and return it."""
         deadline = time.monotonic() + HANG_TIMEOUT_S
         while (left := deadline - time.monotonic()) > 0:
-            for body in self.lines:
+            for body in self.unread_bodies:
                 if body["type"] == kind:
-                    self.lines.remove(body)
+                    self.unread_bodies.remove(body)
                     return body
             if select.select([self.popen.stdout], [], [], left)[0]:
                 chunk = os.read(self.popen.stdout.fileno(), 65536)
                 assert chunk, f"the node ended: {self.popen.stderr.read().decode()}"
-                *lines, self._rest = (self._rest + chunk).split(b"\n")
-                self.lines += [json.loads(line)["body"] for line in lines]
+                *lines, self._partial_line = (self._partial_line + chunk).split(b"\n")
+                self.unread_bodies += [json.loads(line)["body"] for line in lines]
         raise AssertionError(f"no {kind} came")
 
     def close(self):
@@ -60,6 +64,7 @@ class NodeProcess:
 
 @pytest.fixture
 def start_node():
+    """Return a function that starts a `NodeProcess`. All are killed after the test."""
     started = []
 
     def start(*arguments, **settings):
@@ -80,7 +85,7 @@ def test_node_runs_without_settings_and_emits_no_events(start_node):
     node.send({"type": "propose", "msg_id": 2, "value": "x"})
     prepare = node.wait_for("prepare")
     assert prepare["msg_id"]
-    assert not [body for body in node.lines if body["type"] == "event"]
+    assert not [body for body in node.unread_bodies if body["type"] == "event"]
 
 
 def test_node_reads_several_lines_in_one_read(start_node):

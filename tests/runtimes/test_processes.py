@@ -1,4 +1,8 @@
-"""The process runtime, with small programs such as `cat` and `sh` as nodes."""
+"""The process runtime, with small programs such as `cat` and `sh` as nodes.
+
+Each test defines an async scenario, which the `run` fixture calls with a `Cluster`. An incarnation is one life
+of a node, counted from 0. The supervisor is the process that starts the nodes.
+"""
 
 import itertools
 import json
@@ -33,13 +37,19 @@ class Cluster:
     """Starts nodes on a runtime, and records the runtime's callbacks in order."""
 
     def __init__(self, runtime, folder, supervisor):
-        self.runtime, self.folder, self.supervisor = runtime, folder, supervisor.process.pid
-        self.log = []
-        self.lines = defaultdict(list)
-        self.exits = {}
-        self.unread = {}
-        self.problems = []
-        runtime.on_line, runtime.on_exit, runtime.on_problem = self.on_line, self.on_exit, self.on_problem
+        self.runtime = runtime
+        self.folder = folder
+        self.supervisor_pid = supervisor.process.pid
+
+        self.log = []  # (node, line or "exit"), of all nodes.
+        self.lines = defaultdict(list)  # The output of each node.
+        self.exits = {}  # The exit status by (node, incarnation).
+        self.unread = {}  # How many lines of input each node had left when it exited.
+        self.problems = []  # (node, why, line) for each invalid line.
+
+        runtime.on_line = self.on_line
+        runtime.on_exit = self.on_exit
+        runtime.on_problem = self.on_problem
 
     def on_line(self, node, line):
         self.log.append((node, line))
@@ -68,6 +78,7 @@ class Cluster:
 
 
 def is_running(pid):
+    """Return whether a process exists. `pid` is a line of output, as from `echo $!`."""
     return Path("/proc", pid.decode()).exists()
 
 
@@ -405,7 +416,7 @@ def test_forked_nodes_share_no_descriptors(run):
             cluster.runtime.start(Launch(node, 0, None, settings))
             cluster.runtime.deliver(node, INIT)
         await cluster.until(lambda: len(cluster.lines) == 3)  # A node closes inherited descriptors before it answers.
-        held = [open_pipes_and_sockets(pid) for pid in (cluster.supervisor, *children_of(cluster.supervisor))]
+        held = [open_pipes_and_sockets(pid) for pid in (cluster.supervisor_pid, *children_of(cluster.supervisor_pid))]
         for one, other in itertools.combinations(held, 2):
             assert not one.keys() & other.keys()
         assert all(len(modes) == 1 for node in held[1:] for modes in node.values())  # Only one end of each pipe.

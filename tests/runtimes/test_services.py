@@ -1,4 +1,8 @@
-"""The consistency guarantees of Maelstrom's services: lin-kv, seq-kv, lww-kv and lin-tso."""
+"""The consistency guarantees of Maelstrom's services: lin-kv, seq-kv, lww-kv and lin-tso.
+
+The three key-value stores are linearizable, sequentially consistent and last-writer-wins. lin-tso hands out
+increasing timestamps. "cas" is compare-and-set.
+"""
 
 from random import Random
 

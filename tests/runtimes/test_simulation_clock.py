@@ -1,4 +1,8 @@
-"""The virtual clock keeps events in order, advances only when all tasks wait, and reports why a run ended."""
+"""The virtual clock keeps events in order, advances only when all tasks wait, and reports why a run ended.
+
+`run_simulated(seed, main)` runs `main` in virtual time, and returns its result. An event is a callback
+scheduled with `call_at`. Times are in nanoseconds.
+"""
 
 import gc
 

@@ -1,4 +1,11 @@
-"""The simulated disk: atomic syncs, crashes, lost syncs and wipes."""
+"""The simulated disk: atomic syncs, crashes, lost syncs and wipes.
+
+A sync is a dict of writes, in which None deletes a key. `load(n)` undoes the last n syncs, and returns the
+data.
+
+`simulate(scenario, program)` comes from simulated.py: the scenario acts as the runner, and each node runs the
+program. `launch()` describes a start of n1.
+"""
 
 from functools import partial
 from random import Random

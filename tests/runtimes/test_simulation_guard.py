@@ -1,4 +1,10 @@
-"""The guard that keeps simulated nodes from using the real machine."""
+"""The guard that keeps simulated nodes from using the real machine.
+
+Its watchdog looks every WATCH_S for a node that has computed for BUSY_S without waiting.
+
+`simulate(scenario, program)` comes from simulated.py: the scenario acts as the runner, and each node runs the
+program. `launch()` describes a start of n1.
+"""
 
 import os
 import random
@@ -93,9 +99,9 @@ def test_workloads_are_guarded() -> None:
 
 def test_patches_are_removed_after_the_run() -> None:
     simulate(start_one_node)
-    assert not [
-        name for owner, refusing in guard._GUARDED for name in refusing if getattr(owner, name) is refusing[name]
-    ]
+    for owner, patches in guard._GUARDED:
+        for name, patch in patches.items():
+            assert getattr(owner, name) is not patch, name
 
 
 def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:

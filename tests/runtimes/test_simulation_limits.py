@@ -1,4 +1,8 @@
-"""Limits and Ctrl-C stop a simulation whose nodes never finish. A run that hits a limit is unknown."""
+"""Limits and Ctrl-C stop a simulation whose nodes never finish. A run that hits a limit is unknown.
+
+Each role here misbehaves in one way when it gets the message `Go`. Tests lower the limits to reach them
+quickly.
+"""
 
 import contextlib
 import gc

@@ -1,4 +1,11 @@
-"""Simulated nodes behave like processes: input, output, exits, kills and pauses."""
+"""Simulated nodes behave like processes: input, output, exits, kills and pauses.
+
+`simulate(scenario, program)` comes from simulated.py: the scenario acts as the runner, and each node runs the
+program. `launch()` describes a start of n1.
+
+The default program echoes each line with the time: "one at 7" means that it read "one" at 7 ms. An exit is
+(node, incarnation, status).
+"""
 
 import asyncio
 import signal

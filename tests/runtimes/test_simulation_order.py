@@ -1,4 +1,8 @@
-"""Only the seed decides the order of tasks. A version of trio that cannot guarantee this is rejected."""
+"""Only the seed decides the order of tasks. A version of trio that cannot guarantee this is rejected.
+
+trio shuffles runnable tasks with its private random generator, `_r`. chaosctl/runtimes/fixed_order.py controls
+it.
+"""
 
 import asyncio
 import random
@@ -15,6 +19,7 @@ from chaosctl.runtimes.simulation import Simulation, run_simulated
 
 
 def order_of_tasks(seed: int) -> str:
+    """Return the order in which eight equal tasks finish, such as "cahbgdfe"."""
     order: list[str] = []
 
     async def write(letter: str) -> None:
@@ -84,6 +89,7 @@ def test_a_busy_task_does_not_starve_run_sync_soon() -> None:
 
 @pytest.fixture
 def _unchecked() -> Iterator[None]:
+    """Forget that trio was checked, which otherwise happens once per process."""
     fixed_order._check_order.cache_clear()
     yield
     fixed_order._check_order.cache_clear()

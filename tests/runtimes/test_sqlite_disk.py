@@ -1,4 +1,8 @@
-"""The SQLite disk of a node process, including faults that lose synced data."""
+"""The SQLite disk of a node process, including faults that lose synced data.
+
+A sync is a dict of writes, in which None deletes a key. `load(n)` undoes the last n syncs for good, and returns
+the data. A second `SqliteDisk` on the same folder stands for a restart.
+"""
 
 import sqlite3
 
