@@ -13,10 +13,12 @@ from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-ROLE, BANK = sys.argv[1], ("127.0.0.1", int(os.environ["BANK_PORT"]))
+ROLE = sys.argv[1]
+BANK = ("127.0.0.1", int(os.environ["BANK_PORT"]))
 
 
 def insert(table, row):
+    """Append a row to a table, which is a file that the tests read."""
     with Path(table).open("a") as file:
         file.write(f"{row}\n")
 
@@ -33,6 +35,7 @@ def connect_to_unix_socket():
 
 @cache
 def keep_unlabelled_connections(port):
+    """Open one connection that looks like TLS, and two that bypass the proxy. The cache keeps them open."""
     encrypted = socket.create_connection(BANK)
     encrypted.sendall(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03")
     return encrypted, socket.create_connection(("127.0.0.1", port)), connect_to_unix_socket()
@@ -67,6 +70,7 @@ class Handler(BaseHTTPRequestHandler):
 Path("orders").touch()
 if ROLE == "bank":
     listener = socket.create_server("bank.socket", family=socket.AF_UNIX)
+    # Accepts for ever. The list keeps the connections open.
     threading.Thread(target=lambda: list(iter(listener.accept, None)), daemon=True).start()
     own_connection = connect_to_unix_socket()
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()

@@ -1,12 +1,18 @@
 """A shop that chooses its own IDs, with files for tables. Usage: migrate | api PORT | bank PORT | worker.
 
-The worker pays each order at the bank, and repeats that after an error. With BUG=twice, the bank then charges again.
-With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order. With BUG=exits, it never pays.
-With REFUNDS=yes, it refunds every fourth order. With BUG=refunds-twice, the bank does that again after an error.
-With BUG=late, the first order with an error waits for the second error.
-With BUG=twice-at-times, the bank charges again, and the worker also repeats the first payment that had an error.
-With BUG=slow-race, the API pays. It takes a second, and then checks for an earlier payment without a lock.
-With BUG=new-paths, each call to the bank has another path. With BUG=unreadable, the worker also sends it noise.
+The worker pays each order at the bank, and repeats that after an error. With REFUNDS=yes, it refunds every fourth
+order. The environment variable BUG plants one of these:
+
+    twice           The bank charges again for a repeated payment.
+    twice-at-times  The same, and the worker also repeats the first payment that had an error.
+    refunds-twice   The bank refunds again for a repeated refund.
+    stuck           The worker hangs after an error.
+    drops           The worker skips the order after an error.
+    late            The first order with an error waits for the second error.
+    exits           The worker exits instead of paying.
+    slow-race       The API pays. It takes a second, and then checks for an earlier payment without a lock.
+    new-paths       Each call to the bank has another path.
+    unreadable      The worker also sends noise to the bank.
 """
 
 import json
@@ -17,7 +23,9 @@ import time
 from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 from pathlib import Path
 
-BUG, ROLE = os.environ.get("BUG"), sys.argv[1]
+BUG = os.environ.get("BUG")
+ROLE = sys.argv[1]
+CHARGES_AGAIN = ROLE == "bank" and BUG in ("twice", "twice-at-times", "slow-race")
 
 
 def rows(table):
@@ -36,7 +44,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", Path(self.path).name)
-        if key not in rows(table) or (ROLE == "bank" and BUG in ("twice", "twice-at-times", "slow-race")):
+        if key not in rows(table) or CHARGES_AGAIN:
             insert(table, key)
         if (ROLE, BUG) == ("api", "slow-race"):
             time.sleep(1)
@@ -56,11 +64,13 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def pay(order):
+    """Pay an order, and refund it if it is its turn. The result is true if the worker may move on."""
     is_refunded = "REFUNDS" in os.environ and len(rows("handled")) % 4 == 3
     return ask_bank("POST", order) and (not is_refunded or ask_bank("DELETE", order))
 
 
 def ask_bank(method, order):
+    """Send one request. The result is true if the bank answered, or if a bug hides the error."""
     if BUG == "exits":
         sys.exit("cannot pay")
     try:
@@ -81,6 +91,7 @@ def ask_bank(method, order):
 
 
 def put_off(order):
+    """Skip the first order with an error, and pay it at later errors. Return whether `order` is skipped."""
     insert("errors", order)
     first, *later = rows("errors")
     if later:

@@ -18,6 +18,7 @@ cache = {}
 
 
 def handle(path, login):
+    """Return the status and body of the response. `login` is the token that the client sent."""
     match path.strip("/").split("/"):
         case ["users"]:
             USER.touch(exist_ok=False)

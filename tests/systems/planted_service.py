@@ -1,4 +1,13 @@
-"""A store, counter, queue and lock whose first node does all the work. Arguments: LISTEN NUMBER MEMBERS DATA BUG."""
+"""A store, counter, queue and lock whose first node does all the work. Arguments: LISTEN NUMBER MEMBERS DATA BUG.
+
+A request is a path, such as /write/KEY/VALUE. The other nodes forward it to the first. BUG plants one of these:
+
+    no-mutex       Concurrent requests race.
+    early-answer   A change is acknowledged before it is on disk.
+    forgets-owner  A restart frees the lock.
+    retries        A node forwards a request again after an error, so it may take effect twice.
+    breaker        After one error, a node never forwards again.
+"""
 
 import json
 import os
@@ -14,7 +23,8 @@ LISTEN, NUMBER, MEMBERS, DATA, BUG = sys.argv[1:]
 RACE_WINDOW_S = 0.001
 LATE_SYNC_S = 0.05
 LOG = Path(DATA, "log")
-mutex, breaker = threading.Lock(), threading.Event()
+mutex = threading.Lock()
+breaker = threading.Event()
 state = {"total": 0, "queue": [], "owner": None, "token": 0}
 if LOG.exists():
     for line in LOG.read_text().split("\n")[:-1]:  # A crash may have cut off the last line.
@@ -54,6 +64,7 @@ def decide(words):
 
 
 def work(path):
+    """Serve a request on the first node. Return the status and the answer."""
     with nullcontext() if BUG == "no-mutex" else mutex:
         status, answer, changes = decide(path.split("/")[1:])
         if changes and BUG == "early-answer":
@@ -66,6 +77,7 @@ def work(path):
 
 
 def forward(path):
+    """Pass a request to the first node. Return its status and answer, or 504 if it is unreachable."""
     if breaker.is_set():
         return 504, None
     attempts = 2 if BUG == "retries" else 1

@@ -1,4 +1,9 @@
-"""Applications of several services: planted bugs fail, their correct twins pass, and wrong files get no verdict."""
+"""Applications of several services: planted bugs fail, their correct twins pass, and wrong files get no verdict.
+
+The programs lie beside this file, and each explains its values of BUG: planted_application.py for SHOP,
+planted_consumer.py for CONSUMER, and planted_cache.py for LONE_API and CACHE_API. In an experiment, `effects`
+list the requests that left a trace, and `pending` counts unfinished work.
+"""
 
 import os
 import sys
@@ -121,6 +126,7 @@ LOST_REQUESTS = '{ kind = "reset", from = "worker", to = "bank", at = "1s", dura
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
+    """Return a function that runs an experiment, as TOML or a path. It skips the test if `servers` are missing."""
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
 
     def run(experiment, *overrides, servers=()):

@@ -1,4 +1,7 @@
-"""A file without faults finds planted bugs, and passes the same service without them."""
+"""A file without faults finds planted bugs, and passes the same service without them.
+
+The service is planted_service.py, which explains the bugs. Its operations decide the workload and the checks.
+"""
 
 from pathlib import Path
 
@@ -22,6 +25,7 @@ cas = { post = "/cas/{key}/{from}/{to}" }""",
 
 
 def run(folder, kind, bug, *overrides):
+    """Run the service as a `kind` from OPERATIONS. The bug "none" is the correct service."""
     file = folder / "planted.toml"
     file.write_text(f"""name = "planted"
 [system.service]

@@ -1,4 +1,8 @@
-"""Systems described by a `System` subclass: the built-in ones on real servers, and one from a user's file."""
+"""Systems described by a `System` subclass: the built-in ones on real servers, and one from a user's file.
+
+The network "streams" puts a TCP proxy between nodes. "packets" gives each a network namespace, and `why_not()`
+returns the reason if this machine forbids that.
+"""
 
 import os
 import re

@@ -1,4 +1,8 @@
-"""`explore` finds the planted bugs of applications, passes their correct twins, and writes regression tests."""
+"""`explore` finds the planted bugs of applications, passes their correct twins, and writes regression tests.
+
+planted_application.py explains the bugs. In a result, `findings` are the bugs found, and `gaps` are the reasons
+why the search is incomplete. A finding's fault was `repeated` some times, and `reproduced` counts the failures.
+"""
 
 import json
 import os
@@ -26,6 +30,7 @@ def in_own_folder(tmp_path, monkeypatch):
 
 @pytest.fixture
 def servers():
+    """Skip the test unless PostgreSQL and Redis are installed."""
     if missing := SERVERS["postgresql"].missing() or SERVERS["redis"].missing():
         pytest.skip(missing)
 
@@ -35,6 +40,7 @@ def chaosctl(*arguments):
 
 
 def explore(*arguments):
+    """Run `chaosctl explore`, and return its JSON result."""
     done = chaosctl("explore", "--json", *arguments)
     assert done.stdout, done.stderr
     return json.loads(done.stdout)
@@ -50,6 +56,7 @@ def explore_until(progress, *arguments):
 
 
 def planted(bug):
+    """Write the shop with this bug to app.toml, and return that name. A later `planted("none")` fixes the bug."""
     Path("app.toml").write_text(f'system.environment.BUG = "{bug}"\n{SHOP}')
     return "app.toml"
 

@@ -1,4 +1,8 @@
-"""Defaults and error messages for `[system.service]`."""
+"""Defaults and error messages for `[system.service]`.
+
+These tests only load TOML, and start nothing. Braces, as in `{key}` or `{listen:8080}`, are chaosctl's
+placeholders.
+"""
 
 import pytest
 
@@ -14,7 +18,7 @@ PROGRAM = 'name = "mine"\nduration = "2s"\nsystem = { command = ["./mine"], node
 
 
 def service(operations=f"{READ}\n{WRITE}", *, start='"./kvd", "{listen:8080}"', top="", more=""):
-    """Return a file with a service."""
+    """Return a file with a service. `top` adds lines at its top level, and `more` to `[system.service]`."""
     return f"""name = "mine"
 duration = "12s"
 {top}
@@ -119,6 +123,7 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
 )
 def test_a_file_without_faults_gets_those_that_apply(top, kinds):
     experiment = load(service(top=top).replace('duration = "12s"', ""), catalogue())
+    # A crash is listed by what it does to the disk: "keep" or "lose-unsynced".
     assert {getattr(fault, "disk", fault.kind) for fault in experiment.faults} == set(kinds.split())
     assert experiment.duration < 30
     assert load(dump(experiment), catalogue()) == experiment

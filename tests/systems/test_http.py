@@ -1,4 +1,8 @@
-"""How HTTP requests are built, and which answers make an operation ok, failed or indeterminate."""
+"""How HTTP requests are built, and which answers make an operation ok, failed or indeterminate.
+
+A driver turns an operation into a request to a fake server. Outcomes have Jepsen's names: "ok" took effect,
+"fail" certainly did not, and "info" may have.
+"""
 
 import gzip
 import shutil
@@ -59,8 +63,16 @@ class FakeService(BaseHTTPRequestHandler):
 
 @contextmanager
 def serving(kind=ThreadingHTTPServer, tls=None, handler=FakeService):
+    """Yield a server on a free port.
+
+    Tests set its `answer`, (status, body), and its extra response `headers`. For each request, it appends
+    (method, path, body) to `requests`, and (address, headers) to `clients`.
+    """
     with kind(("127.0.0.1", 0), handler) as server:
-        server.requests, server.clients, server.answer, server.headers = [], [], (200, b""), {}
+        server.answer = (200, b"")
+        server.headers = {}
+        server.requests = []
+        server.clients = []
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -79,6 +91,7 @@ def server():
 
 
 def driver_for(port, read=(), write=(), scheme="http", timeout=20, **options):
+    """Return a driver for n1. `read` and `write` replace keys of these operations, and `options` of the service."""
     operations = {
         "read": {"method": "GET", "path": "/kv/{key}", "answer": "node.value", "missing": 404} | dict(read),
         "dequeue": {"method": "DELETE", "path": "/first", "answer": "message", "missing": 404},
@@ -165,7 +178,8 @@ def test_a_refused_connection_is_a_definite_failure():
     [({"Content-Length": 3}, b""), ({"Content-Length": 3}, b"12"), ({"Transfer-Encoding": "chunked"}, b"2\r\n12\r\n")],
 )
 def test_a_truncated_response_is_indeterminate(server, headers, body):
-    server.answer, server.headers = (200, body), headers | {"Connection": "close"}
+    server.answer = (200, body)
+    server.headers = headers | {"Connection": "close"}
     assert outcome(driver_for(server.server_port, read={"answer": ""}), READ) == "info"
 
 
@@ -211,7 +225,8 @@ def test_a_malformed_response_is_indeterminate(answer):
 
 @pytest.mark.parametrize(("encoding", "encode"), [("identity", bytes), ("gzip", gzip.compress)])
 def test_a_response_above_16_mib_is_indeterminate(server, encoding, encode):
-    server.answer, server.headers = (200, encode(bytes(2**24 + 1))), {"Content-Encoding": encoding}
+    server.answer = (200, encode(bytes(2**24 + 1)))
+    server.headers = {"Content-Encoding": encoding}
     with pytest.raises(Indeterminate, match="more than"):
         driver_for(server.server_port).do(WRITE)
 
@@ -254,7 +269,8 @@ def test_a_value_cannot_add_a_header(server):
 
 
 def test_a_value_is_found_behind_gzip_a_list_and_base64(server):
-    server.answer, server.headers = (200, gzip.compress(b'[{"Value": "NDI="}]')), {"Content-Encoding": "gzip"}
+    server.answer = (200, gzip.compress(b'[{"Value": "NDI="}]'))
+    server.headers = {"Content-Encoding": "gzip"}
     assert driver_for(server.server_port, {"answer": "0.Value|base64", "path": "/{key|base64}"}).do(READ) == 42
     assert server.requests[0][1] == "/MQ%3D%3D"
 
@@ -293,7 +309,8 @@ def test_a_header_goes_with_the_operations_that_have_its_field(server):
 def test_an_expired_login_is_renewed_and_its_secrets_are_masked(server):
     login = {"method": "PUT", "path": "/login", "answer": "jwt"}
     driver = driver_for(server.server_port, login=login, headers={"Authorization": "Bearer {token}"})
-    server.answer, server.headers = (401, b"s3cret c00kie expired"), {"Set-Cookie": "session=c00kie; Path=/"}
+    server.answer = (401, b"s3cret c00kie expired")
+    server.headers = {"Set-Cookie": "session=c00kie; Path=/"}
     with pytest.raises(Refused, match=r"'\*+ \*+ expired'"):
         driver.do(WRITE)
     server.answer = 200, b""

@@ -1,4 +1,9 @@
-"""A fault that aims at a label hits exactly that message. Traffic without labels is named."""
+"""A fault that aims at a label hits exactly that message. Traffic without labels is named.
+
+A label is the name that the proxy gives to a message, such as "POST /pay". For each order, the API
+(pipelining_application.py) sends a poll and the bodies "ID 1", "ID 2" and "ID 3" to the bank in one write. The
+bank appends what arrives to the file `received`. A fault without a name is named after its kind.
+"""
 
 import socket
 from pathlib import Path
@@ -49,11 +54,15 @@ MISSPELT = """faults = [
 
 
 class Run:
+    """A finished run of EXPERIMENT with these faults. `rows` is its message log, and `sent` the first rows by ID."""
+
     def __init__(self, folder, faults, *overrides):
         file = folder / "labels.toml"
         file.write_text(faults + EXPERIMENT)
         result = run_one(load_plan(file, seed=1, overrides=overrides, simulate=False), folder, simulate=False)
-        self.folder, self.recording, self.verdict = folder, result.recording, result.verdict
+        self.folder = folder
+        self.recording = result.recording
+        self.verdict = result.verdict
         self.rows = list(self.recording.messages())
         self.sent = {row.id: row for row in self.rows if row.status == "sent"}
 
@@ -70,11 +79,13 @@ class Run:
 
 @pytest.fixture(scope="module")
 def aimed(tmp_path_factory):
+    """Return a run in which each fault hits one message."""
     return Run(tmp_path_factory.mktemp("aimed"), AIMED)
 
 
 @pytest.fixture(scope="module")
 def misspelt(tmp_path_factory):
+    """Return a run with two misspelt labels, and the port of a server that the API reaches past the proxy."""
     folder = tmp_path_factory.mktemp("misspelt")
     with socket.create_server(("127.0.0.1", 0)) as outsider:
         port = outsider.getsockname()[1]

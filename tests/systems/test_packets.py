@@ -1,4 +1,8 @@
-"""Nodes in network namespaces: faults reach their packets, and nothing is left of them, however chaosctl ends."""
+"""Nodes in network namespaces: faults reach their packets, and nothing is left of them, however chaosctl ends.
+
+SERVER and TWO_CONNECTIONS are programs for n1, and CLIENT and SENDER_OF_TWO their peers on n2. They print what
+they observe. The peers wait for a line on stdin, so that a test can apply its fault first.
+"""
 
 import json
 import os
@@ -67,13 +71,16 @@ def packets_per_interface(capture):
     """Return how many packets a pcapng file has by interface, as Wireshark would."""
     names, counts, offset = [], Counter(), 0
     while offset < len(capture):
+        # A block begins with its type and size, and ends with its size again.
         kind, size = struct.unpack_from("=II", capture, offset)
         assert struct.unpack_from("=I", capture, offset + size - 4) == (size,)
         if kind == INTERFACE_DESCRIPTION_BLOCK:
+            # The first option is the name of the interface.
             (length,) = struct.unpack_from("=H", capture, offset + 18)
             names.append(capture[offset + 20 : offset + 20 + length].decode())
         elif kind == ENHANCED_PACKET_BLOCK:
-            counts[names[struct.unpack_from("=I", capture, offset + 8)[0]]] += 1
+            (interface,) = struct.unpack_from("=I", capture, offset + 8)
+            counts[names[interface]] += 1
         offset += size
     return counts
 
@@ -173,6 +180,7 @@ def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
 
 def _listens(pid):
     """Return whether a process listens at port 80 of its own network."""
+    # In hexadecimal: local port 80, no remote address, state LISTEN.
     return ":0050 00000000:0000 0A" in Path(f"/proc/{pid}/net/tcp").read_text()
 
 

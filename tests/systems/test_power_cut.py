@@ -1,4 +1,7 @@
-"""Power cuts on the FUSE disk. The experiment redis-sentinel/power-cut covers the ext4 disk."""
+"""Power cuts on the FUSE disk. The experiment redis-sentinel/power-cut covers the ext4 disk.
+
+Only root gets the ext4 disk, so these tests pretend to be an ordinary user.
+"""
 
 import os
 

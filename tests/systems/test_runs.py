@@ -1,4 +1,8 @@
-"""HTTP services on real processes: bugs fail, configuration errors are reported, and no process is left."""
+"""HTTP services on real processes: bugs fail, configuration errors are reported, and no process is left.
+
+Most services are from examples/, where kvd is a small replicated key-value store. WRAPPING_STORE wraps its
+values in JSON and always answers 200, so its experiment must say how to read the body.
+"""
 
 import json
 import shutil

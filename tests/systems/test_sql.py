@@ -1,4 +1,8 @@
-"""Which database errors make a transaction failed, and which make it indeterminate."""
+"""Which database errors make a transaction failed, and which make it indeterminate.
+
+SQLite stands in for a server. A failing rollback stands for a lost connection. DESCRIPTION is a user's file
+that describes this system.
+"""
 
 import sqlite3
 from contextlib import closing

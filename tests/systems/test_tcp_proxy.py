@@ -1,4 +1,9 @@
-"""The TCP proxy is transparent without faults, and applies each fault only while it is active."""
+"""The TCP proxy is transparent without faults, and applies each fault only while it is active.
+
+`place.inside` is the address at which n2 really listens, and `place.outside` leads there through the proxy. A
+fault is an `Effect`, whose first argument selects traffic, starting with its source. Delays are in seconds, and
+tests skip them with `clock.skipped_s`.
+"""
 
 import os
 import socket
@@ -40,7 +45,9 @@ async def until(condition):
 @asynccontextmanager
 async def cluster(labeller=None):
     """Yield three nodes. This process connects as n1, and listens as n2."""
-    network, clock, reports = Network(NetworkModel(), {}, Random(1)), Clock(), []
+    network = Network(NetworkModel(), {}, Random(1))
+    clock = Clock()
+    reports = []
     with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(HANG_TIMEOUT_S):
         place = proxy.places["n2", 80]
         (listener,) = await trio.open_tcp_listeners(place.number, host=HOST)
@@ -62,6 +69,7 @@ def stream_of(raw):
 
 
 def end(raw, how):
+    """End a connection by "half-close", "close" or "reset". Closing with a linger time of 0 sends a reset."""
     if how == "half-close":
         raw.shutdown(socket.SHUT_WR)
         return
@@ -85,8 +93,12 @@ async def receive(stream, size=float("inf")):
 
 async def conversation(nodes, address, random):
     """Return what both sides see of random writes, half-closes, closes and resets."""
-    raw, endings = connect(address), ["half-close", "close", "reset"]
-    writer, reader, seen = stream_of(raw), None, []
+    endings = ["half-close", "close", "reset"]
+    writer = stream_of(connect(address))
+    reader = None  # Accepted only when needed, so that a client may finish before that.
+    seen = []
+
+    # The two sides take turns to send.
     for _ in range(random.choice([0, 0, 1, 2, 5])):
         reader = reader or await nodes.accept()
         data = random.randbytes(random.choice([1, 1000, 300_000]))
@@ -94,6 +106,8 @@ async def conversation(nodes, address, random):
             nursery.start_soon(writer.send_all, data)
             seen.append(await receive(reader, len(data)))
         writer, reader = reader, writer
+
+    # One side sends its last bytes and ends. After a half-close, the other does the same.
     for _ in range(2):
         for _ in range(random.randrange(4)):
             os.write(writer.socket.fileno(), random.randbytes(random.randint(1, 2000)))
