@@ -72,6 +72,22 @@ class Case:
         return SLOWDOWN_OVERRIDES.get(self.name, SLOWDOWN)
 
 
+@dataclass(frozen=True)
+class Outcome:
+    """How a case ended."""
+
+    verdict: str
+    """With the failed checks, such as "fail: conservation"."""
+    why_unexpected: str = ""
+    """Empty if the verdict is the expected one."""
+
+    def __str__(self) -> str:
+        return f"{self.verdict}: {self.why_unexpected}" if self.why_unexpected else self.verdict
+
+
+NOT_RUN = Outcome("not run")
+
+
 def names() -> list[str]:
     """Return the experiments of every pattern that has a database, but those that name a backend or a broker."""
     folders = sorted(name for name in PATTERNS if issubclass(load_pattern(name).options, DatabaseOptions))
@@ -113,8 +129,8 @@ def _duration_defaults(options: type[Options]) -> Iterator[tuple[str, float]]:
             yield field.name, field.default
 
 
-def verdict(case: Case) -> tuple[str, str]:
-    """Run a case. Return its verdict with the failed checks, and an explanation if that was unexpected."""
+def run_case(case: Case) -> Outcome:
+    """Run a case in slow motion, in a subprocess."""
     settings = [f"system.options.backend={case.backend}", *slowed_defaults(case.text, case.slowdown)]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "experiment.toml"
@@ -123,18 +139,24 @@ def verdict(case: Case) -> tuple[str, str]:
         command = [sys.executable, "-m", "chaosctl", "run", str(file), *words, "--json", "--results", folder]
         done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
     if not done.stdout:
-        return "run error", done.stderr.strip()[-300:]
-    found = json.loads(done.stdout)["verdict"]
-    violated = [check for check, outcome in found["checks"].items() if outcome["valid"] == "fail"]
-    outcome = f"{found['verdict']}: {', '.join(violated)}" if violated else found["verdict"]
-    return outcome, "" if found["as_expected"] else "; ".join([found["why"], *found["reasons"]])
+        return Outcome("run error", done.stderr.strip()[-300:])
+
+    findings = json.loads(done.stdout)["verdict"]
+    violated = [name for name, check in findings["checks"].items() if check["valid"] == "fail"]
+    verdict = _verdict_text(findings["verdict"], violated)
+    if findings["as_expected"]:
+        return Outcome(verdict)
+    return Outcome(verdict, "; ".join([findings["why"], *findings["reasons"]]))
 
 
 def expected(name: str) -> str:
     """Return what an experiment expects, in a few words."""
     expect = tomli.loads(Case(name, "").text).get("expect", {})
-    violates = expect.get("violates", [])
-    return f"{expect.get('verdict', 'pass')}{': ' if violates else ''}{', '.join(violates)}"
+    return _verdict_text(expect.get("verdict", "pass"), expect.get("violates", []))
+
+
+def _verdict_text(verdict: str, violated: list[str]) -> str:
+    return f"{verdict}: {', '.join(violated)}" if violated else verdict
 
 
 def rows(wanted: list[str]) -> tuple[list[str], list[str]]:
@@ -146,21 +168,24 @@ def rows(wanted: list[str]) -> tuple[list[str], list[str]]:
         if backend == "embedded" or name not in EMBEDDED_ONLY
     ]
     with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
-        found = dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
-    lines, unexpected = [], []
+        outcomes = dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
+
+    lines = []
     for name in wanted:
-        cells = [found.get(Case(name, backend), ("not run", ""))[0] for backend in BACKENDS]
+        cells = [outcomes.get(Case(name, backend), NOT_RUN).verdict for backend in BACKENDS]
         lines.append(f"| {name} | {expected(name)} | {' | '.join(cells)} |")
-    for case, (outcome, why) in found.items():
-        if why:
-            unexpected.append(f"{case.name} on {case.backend}: {outcome}: {why}")
+
+    unexpected = []
+    for case, outcome in outcomes.items():
+        if outcome.why_unexpected:
+            unexpected.append(f"{case.name} on {case.backend}: {outcome}")
     return lines, unexpected
 
 
-def _run_and_log(case: Case) -> tuple[str, str]:
-    found = verdict(case)
-    print(f"{case.name} on {case.backend}: {': '.join(filter(None, found))}", file=sys.stderr, flush=True)
-    return found
+def _run_and_log(case: Case) -> Outcome:
+    outcome = run_case(case)
+    print(f"{case.name} on {case.backend}: {outcome}", file=sys.stderr, flush=True)
+    return outcome
 
 
 def main() -> int:

@@ -1,4 +1,9 @@
-"""Runs with Redis as the broker: acknowledged messages survive a crash, or a check fails."""
+"""Runs with Redis as the broker: acknowledged messages survive a crash, or a check fails.
+
+A half message is one that the broker holds back until its producer commits. The `on_processes` fixture
+(tests/conftest.py) runs a named experiment on real processes. `need` (conftest.py) skips a test whose server is
+not installed.
+"""
 
 import pytest
 

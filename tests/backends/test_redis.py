@@ -1,4 +1,8 @@
-"""The Redis Streams client delivers each message until it is acknowledged."""
+"""The Redis Streams client delivers each message until it is acknowledged.
+
+In `publish(connection, "n2", "g", b"one")`, "n2" is the queue, named after its consumer, and "g" names the
+message. `fetch` returns (token, payload) pairs, and the token serves to acknowledge the message.
+"""
 
 import os
 import signal
@@ -29,7 +33,8 @@ class Server:
     """A broker that can be killed, and started again over its data."""
 
     def __init__(self, sync, folder):
-        self.broker, self.folder = make_server("redis", folder, str(folder), sync=sync), folder
+        self.broker = make_server("redis", folder, str(folder), sync=sync)
+        self.folder = folder
         self.process = None
         self.client = RedisStreams(str(folder))
 
@@ -50,6 +55,7 @@ class Server:
 
 @contextmanager
 def running_redis(sync, folder):
+    """Yield a server and a connection. Its data survives a kill if `sync` is "everysec", but not with "default"."""
     need("redis")
     server = Server(sync, folder / "data")
     try:

@@ -1,4 +1,8 @@
-"""Two-phase commit on real database servers gives the expected verdicts, and leaves no server running."""
+"""Two-phase commit on real database servers gives the expected verdicts, and leaves no server running.
+
+The `on_processes` fixture (tests/conftest.py) runs a named experiment on real processes. `need` (conftest.py)
+skips a test whose server is not installed.
+"""
 
 import os
 import signal

@@ -1,4 +1,9 @@
-"""`SqlDatabase` on real servers: durability, locks, prepared transactions, durable events and disconnects."""
+"""`SqlDatabase` on real servers: durability, locks, prepared transactions, durable events and disconnects.
+
+The `server` fixture (conftest.py) runs each test on PostgreSQL and on MariaDB. An incarnation is one life of a
+node, so a second `incarnation` block on the same disk is a restart. A `gid` identifies a prepared transaction.
+A durable event must reach the runner exactly if the change that it reports took effect.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -85,6 +90,7 @@ async def incarnation(server, disk, role, number=0, lock_timeout=0.2):
 
 @pytest.fixture
 def role(request):
+    """Return a role name of this test alone, because all tests share a server."""
     return f"role-{request.node.name}"
 
 
@@ -124,6 +130,7 @@ async def disconnect_between_writes(node):
 
 
 def event_names(sent):
+    """Return which of the three events of these tests occur in the lines `sent`."""
     return [name for name in ("prepared", "committed", "moved") if any(f'"{name}"'.encode() in line for line in sent)]
 
 

@@ -1,4 +1,8 @@
-"""A role's store in Redis Streams acts like the embedded store, except for writes that Redis loses."""
+"""A role's store in Redis Streams acts like the embedded store, except for writes that Redis loses.
+
+An incarnation is one life of a node, so a second `incarnation` block is a restart. "moved" is a durable event:
+the store holds it back until the next sync.
+"""
 
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
@@ -87,6 +91,7 @@ async def test_an_unsent_event_is_sent_after_a_restart(redis):
     async with incarnation(redis) as node:
         node.store.put("message/g", 1)
         node.emit("moved")
+        # The first half of a sync: the event is stored, but the node ends before it sends it.
         changes = {"message/g": b"1"} | {f"told{key}": line for key, line in node.store.held}
         await node.store._write(changes)
         assert count_moved_events(node) == 0

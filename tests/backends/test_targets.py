@@ -1,4 +1,8 @@
-"""The loader checks which faults may target a database server."""
+"""The loader checks which faults may target a database server.
+
+"n2-db" is the server of node n2. n1 is the transaction manager and has none. The embedded backend has no
+servers.
+"""
 
 import pytest
 
