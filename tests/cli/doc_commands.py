@@ -56,13 +56,15 @@ def commands(page: Path) -> list[DocCommand]:
 
 
 def _commands(text: str) -> Iterator[DocCommand]:
-    fence: str | None = None
+    fence: str | None = None  # The language of the open code block. None outside of blocks.
     block: list[str] = []
     for line in text.splitlines():
         if line.startswith("```"):
             if fence == "yaml":
                 yield from map(DocCommand, scripts(parse_yaml("\n".join(block))))
-            fence, block = (line[3:].strip(), []) if fence is None else (None, [])
+            is_opening = fence is None
+            fence = line.removeprefix("```").strip() if is_opening else None
+            block = []
         elif fence == "console" and line.startswith("$ "):
             yield _parse_command(line[2:])
         elif fence is not None:
@@ -143,7 +145,8 @@ def _short_search(words: list[str]) -> list[str]:
         return words
     option, few = limits[name]
     if option in rest:
-        del rest[rest.index(option) : rest.index(option) + 2]
+        position = rest.index(option)
+        del rest[position : position + 2]  # The option and its value.
     for number, word in enumerate(rest):
         if word == "--vary":  # Two values are enough for a comparison.
             rest[number + 1] = ",".join(rest[number + 1].split(",")[:2])

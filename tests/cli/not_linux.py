@@ -1,6 +1,9 @@
 """A `sitecustomize` that hides from chaosctl what Windows or macOS lacks.
 
 Other packages still see everything, because they really run on Linux.
+
+test_not_linux.py installs it. MODULES cannot be imported at all. ATTRIBUTES has, for other modules, a regular
+expression of the names to hide.
 """
 
 import builtins
@@ -26,6 +29,7 @@ real_import = builtins.__import__
 
 
 def restricted_import(name, globals=None, *arguments, **options):  # noqa: A002 - the name in `__import__`.
+    """Import as usual, unless the importing module belongs to chaosctl."""
     module = real_import(name, globals, *arguments, **options)
     if not (globals or {}).get("__name__", "").startswith("chaosctl"):
         return module

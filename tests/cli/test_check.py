@@ -1,4 +1,12 @@
-"""`chaosctl check` on history files: exit codes, evidence, drawings, JSON and input errors."""
+"""`chaosctl check` on history files: exit codes, evidence, drawings, JSON and input errors.
+
+Histories are Jepsen's, in EDN or JSON. Most are written as rows of `PROCESS OPERATION ARGUMENT = RESULT`: in
+`1 read null = 5`, process 1 reads 5. Without a result, the argument is returned. The result `fail` means no
+effect, and `info` an unknown one.
+
+With several keys, a value is `[key, value]`. A `txn` is a list of `[operation, key, value]`, where the
+operation is "r", "w" or "append".
+"""
 
 import json
 import tracemalloc
@@ -43,11 +51,11 @@ def test_nonlinearizable_history_fails_with_evidence(check):
 
 def edn_history(*calls):
     """Return calls (f, value, outcome) as EDN, one after the other, each of another process."""
-    return "".join(
-        f"{{:process {process} :type :{kind} :f :{f} :value {value}}}\n"
-        for process, (f, value, outcome) in enumerate(calls)
-        for kind in ("invoke", outcome)
-    )
+    lines = []
+    for process, (f, value, outcome) in enumerate(calls):
+        lines.append(f"{{:process {process} :type :invoke :f :{f} :value {value}}}\n")
+        lines.append(f"{{:process {process} :type :{outcome} :f :{f} :value {value}}}\n")
+    return "".join(lines)
 
 
 @pytest.mark.parametrize(
@@ -258,6 +266,7 @@ def test_only_the_owner_of_a_lock_releases_it(check, rows, options, code):
 
 
 READ = '{} txn [["r","x",null],["r","y",null]] = [["r","x",{}],["r","y",{}]]'
+"""A read of both keys. `format` takes the process, and the values of x and y."""
 TWO_WRITES = ['0 txn [["w","x",1]]', '1 txn [["w","y",1]]']
 
 

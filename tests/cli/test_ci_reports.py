@@ -15,10 +15,17 @@ BAD = GOOD.replace("good", "bad") + '[[expect.thresholds]]\nmetric = "latency-p5
 
 @pytest.fixture
 def command(tmp_path, monkeypatch):
+    """Return a function that runs a command line beside good.toml and bad.toml, which misses a threshold."""
     monkeypatch.chdir(tmp_path)
     Path("good.toml").write_text(GOOD)
     Path("bad.toml").write_text(BAD)
     return lambda words: CliRunner().invoke(app, words.split())
+
+
+def is_red(junit_file):
+    """Return whether CI would show a JUnit file as failed."""
+    root = ET.parse(junit_file).getroot()  # noqa: S314 - our own document.
+    return root.get("failures") != "0" or root.get("errors") != "0"
 
 
 def test_junit_covers_exactly_the_last_command(command):
@@ -28,9 +35,9 @@ def test_junit_covers_exactly_the_last_command(command):
         ("good.toml missing.toml", True, [True]),
     ]:
         assert bool(command(f"run --simulate -q {files}").exit_code) == fails
-        for _ in range(2):
-            roots = [tree.getroot() for tree in map(ET.parse, command("report --junit").stdout.split())]
-            assert [(root.get("failures"), root.get("errors")) != ("0", "0") for root in roots] == are_red
+        for _ in range(2):  # `report` itself must not count as the last command.
+            junit_files = command("report --junit").stdout.split()
+            assert [is_red(file) for file in junit_files] == are_red
 
 
 def test_check_prints_json_for_unreadable_inputs(command):

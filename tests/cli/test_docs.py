@@ -1,4 +1,8 @@
-"""README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere."""
+"""README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere.
+
+OUTPUTS are the results of commands that pages show (docs/write_tables.py). `written` is what the page says, and
+`today()` what the command prints now. Those with `rows` are tables. IS_FULL is true under `make conformance`.
+"""
 
 import re
 import shlex
@@ -31,13 +35,17 @@ DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
 ALL_PAGES = [ROOT / "README.md", *PAGES]
 NEEDS_SERVERS = ("message-transaction/redis-", "postgresql", "dual-write.toml", "outbox.toml")
-OUTPUTS = [each for page in ALL_PAGES for each in write_tables.shown(page)]
+OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
+TABLES = [output for output in OUTPUTS if output.rows]
+PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
+LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
+"""The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
 STALE = "python docs/write_tables.py brings the page up to date"
 
 
 @pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
 def test_links_resolve(page):
-    for file, anchor in re.findall(r"\]\(([^):#]*)(?:#([^)]+))?\)", page.read_text("utf-8")):
+    for file, anchor in LINK.findall(page.read_text("utf-8")):
         target = page.parent / file if file else page
         assert target.exists()
         assert not anchor or anchor in _anchors(target)
@@ -73,13 +81,13 @@ def _claims(page):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("output", [each for each in OUTPUTS if not each.rows], ids=lambda each: each.command)
+@pytest.mark.parametrize("output", PLAIN_OUTPUTS, ids=lambda output: output.command)
 def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), STALE
 
 
 @pytest.mark.scaled
-@pytest.mark.parametrize("table", [each for each in OUTPUTS if each.rows], ids=lambda each: each.command)
+@pytest.mark.parametrize("table", TABLES, ids=lambda table: table.command)
 def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
     if IS_FULL:
@@ -114,7 +122,7 @@ def test_commands_exit_as_documented(page, scratch):
 
     Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
     """
-    skipped = {*NOT_RUN, *(each.command for each in OUTPUTS if each.rows)}
+    skipped = {*NOT_RUN, *(table.command for table in TABLES)}
     wrong = []
     for shown in dict.fromkeys(commands(page)):
         if shown.text in skipped or any(word in shown.text for word in NEEDS_SERVERS):
@@ -177,9 +185,8 @@ def test_commands_in_descriptions_are_valid():
         command, *words = shell_split(text, ROOT)[1:]
         if IS_FULL:
             assert CliRunner().invoke(app, fast_version([command, *words])).exit_code in {0, 1}, text
-        known = {
-            option for parameter in get_command(app).get_command(None, command).params for option in parameter.opts
-        }
+        parameters = get_command(app).get_command(None, command).params
+        known = {option for parameter in parameters for option in parameter.opts}
         assert {word for word in words if word.startswith("--")} <= known, text
         assert [word for word in words if word.endswith(".toml") and not (ROOT / word).is_file()] == [], text
 

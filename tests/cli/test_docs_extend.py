@@ -1,4 +1,9 @@
-"""A user's own files work as docs/extend.md says, from a working directory that is not theirs."""
+"""A user's own files work as docs/extend.md says, from a working directory that is not theirs.
+
+FILES are the code blocks of that page and of the reference, by the file name in their first comment. The main
+example is ids.py, a pattern that hands out IDs. BUGGY, as on the page, replies before it syncs. FIXED syncs
+first.
+"""
 
 import ast
 import asyncio
@@ -33,6 +38,7 @@ ALWAYS_UNSYNCED = {"disk.sync": "200ms"}  # A node gets a request every 60 ms, s
 
 @pytest.fixture
 def repository(tmp_path, monkeypatch):
+    """Return a folder with all FILES. The working directory is its parent."""
     folder = tmp_path / "repository"
     folder.mkdir()
     for name, text in FILES.items():
@@ -42,6 +48,7 @@ def repository(tmp_path, monkeypatch):
 
 
 def command(line, exit_code=0):
+    """Run a chaosctl command line, assert its exit code, and return its output."""
     result = CliRunner().invoke(app, shlex.split(line), catch_exceptions=False)
     assert result.exit_code == exit_code, result.output
     return result.output

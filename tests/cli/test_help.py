@@ -20,8 +20,10 @@ def test_help_lists_every_command_except_node():
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_options_have_short_help_and_a_metavar(name):
-    options = [each for each in get_command(app).get_command(None, name).params if each.param_type_name == "option"]
-    assert [each.name for each in options if not 2 <= len(each.help.split()) <= 12] == []
+    command = get_command(app).get_command(None, name)
+    for parameter in command.params:
+        if parameter.param_type_name == "option":
+            assert 2 <= len(parameter.help.split()) <= 12, parameter.name
     assert "<" not in run(name, "--help").stdout
 
 

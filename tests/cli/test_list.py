@@ -14,6 +14,7 @@ from chaosctl.cli.listing import list_
 
 
 def run(*arguments, columns=80):
+    """Run `chaosctl list` with these arguments, with its output piped."""
     app = typer.Typer()
     app.command()(list_)
     return CliRunner().invoke(app, arguments, env={"COLUMNS": str(columns)})

@@ -15,6 +15,7 @@ from chaosctl.experiment.load import load_file
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
+    """Return a function that runs `chaosctl new` in `tmp_path`."""
     monkeypatch.chdir(tmp_path)
     app = typer.Typer(pretty_exceptions_enable=False)
     app.command()(new)

@@ -15,6 +15,7 @@ SERVICE = Path(__file__).parents[2] / "examples" / "kvd" / "kvd.toml"
 
 @pytest.fixture
 def chaosctl(tmp_path):
+    """Return a function that runs the CLI in a subprocess, in which not_linux.py hides what other systems lack."""
     shutil.copy(Path(__file__).with_name("not_linux.py"), tmp_path / "sitecustomize.py")
     return partial(Program(tmp_path).run, PYTHONPATH=str(tmp_path))
 

@@ -1,4 +1,9 @@
-"""`chaosctl run` as a shell or CI job sees it: exit codes, stdout and stderr."""
+"""`chaosctl run` as a shell or CI job sees it: exit codes, stdout and stderr.
+
+`experiment(behaviour)` returns an echo experiment whose nodes (tests/runs/misbehaving.py) have that behaviour.
+"" is correct, "wrong" fails the check, "wrong-reply" leaves it unknown, and "die-at-init" exits at the start.
+`program.write` saves it as it.toml.
+"""
 
 import json
 import os

@@ -1,4 +1,7 @@
-"""`chaosctl sweep`: interrupting and resuming, output, and invalid options."""
+"""`chaosctl sweep`: interrupting and resuming, output, and invalid options.
+
+In the JSON result, `seeds` counts all finished seeds, and `earlier` those taken over from an earlier sweep.
+"""
 
 import json
 import os
@@ -21,6 +24,7 @@ COMMAND = [sys.executable, "-m", "chaosctl", "sweep", str(EXPERIMENTS["paxos/los
 
 
 def run(*arguments, **options):
+    """Sweep paxos/lossy in a subprocess. `options` go to `subprocess.run`."""
     return subprocess.run(
         [*COMMAND, *arguments], capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False, **options
     )

@@ -1,4 +1,8 @@
-"""`chaosctl test` translates Maelstrom's options into an experiment and runs it."""
+"""`chaosctl test` translates Maelstrom's options into an experiment and runs it.
+
+Most tests only read the experiment that `--print` shows. "Nemesis" is Maelstrom's word for faults. The times of
+a loaded fault are ranges, from `low` to `high` seconds.
+"""
 
 import tomllib
 from pathlib import Path
@@ -136,12 +140,14 @@ def test_invalid_options_are_rejected(words, message):
 def test_without_disables_an_operation(workload, operation):
     def sent(*words):
         experiment, _ = experiment_for("-w", workload, *words)
-        clients, random, found = make_plan(experiment, 1, None, load_workload).workload, Random(1), set()
+        clients = make_plan(experiment, 1, None, load_workload).workload
+        random = Random(1)
+        operations = set()
         for _ in range(200):
             request = clients.next(0, random)
-            found.add(request.f)
+            operations.add(request.f)
             clients.ended(request, clients.outcome(request, ANSWERS[workload]))
-        return found
+        return operations
 
     assert sent() - sent("--without", operation) >= {operation}
 

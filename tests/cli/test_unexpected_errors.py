@@ -1,4 +1,8 @@
-"""Unexpected errors end with exit code 3 and a message, never with a traceback or exit code 1."""
+"""Unexpected errors end with exit code 3 and a message, never with a traceback or exit code 1.
+
+Exit code 1 would tell CI that the system under test failed. 2 means bad input, and 4 an unknown verdict.
+SHORT_PAXOS is called "ask", and run folders are named by time and seed, so `ask/*Z-*` finds its run.
+"""
 
 import errno
 import json

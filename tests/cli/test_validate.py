@@ -25,6 +25,7 @@ restart_after = "1s"
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
+    """Return a function that runs `chaosctl validate` beside good.toml and bad.toml, which has two errors."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "good.toml").write_text(GOOD)
     (tmp_path / "bad.toml").write_text(GOOD.replace("crash", "crahs").replace("2s", "20s"))

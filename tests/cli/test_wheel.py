@@ -1,4 +1,7 @@
-"""The commands of the README work in an empty folder, with chaosctl installed from its wheel."""
+"""The commands of the README work in an empty folder, with chaosctl installed from its wheel.
+
+doc_commands.py explains what counts as a command, and how CI shortens it.
+"""
 
 import os
 import subprocess
