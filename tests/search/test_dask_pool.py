@@ -5,6 +5,7 @@
 
 import json
 import os
+import re
 import signal
 
 import pytest
@@ -77,7 +78,9 @@ def test_scheduler_without_workers_is_bad_input(monkeypatch):
 
 
 def test_a_job_that_raises_on_a_cluster_is_named(address):
-    assert list(DaskPool(jobs.fail, address).run([1])) == [(1, Died("ValueError: no 1"))]
+    ((_job, died),) = DaskPool(jobs.fail, address).run([1])
+    assert isinstance(died, Died)
+    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", died.how)
 
 
 def test_missing_scheduler_is_bad_input(monkeypatch):
