@@ -7,6 +7,7 @@ second. Creations, renames and deletions count as synced at once, although a rea
 import errno
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import threading
@@ -31,7 +32,7 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
     def __init__(self, disk: Path) -> None:
         self._visible = str(disk / "seen")
         self._synced = str(disk / "synced")
-        self._unsynced: dict[str, list[tuple[int, int]]] = {}  # (offset, size) of each write, by path.
+        self._unsynced: dict[int, list[tuple[int, int]]] = {}  # (offset, size) of each change, by inode.
         self._o_sync_fds: set[int] = set()
         self._lock = threading.RLock()
 
@@ -40,17 +41,19 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
         if request != SHUTDOWN:
             raise OSError(errno.ENOTTY, os.strerror(errno.ENOTTY))
         with self._lock:
-            for path in self._unsynced:
-                shutil.copyfile(self._synced + path, self._visible + path)
+            for file in Path(self._visible).rglob("*"):
+                status = file.lstat()
+                if stat.S_ISREG(status.st_mode) and status.st_ino in self._unsynced:
+                    shutil.copyfile(self._synced / file.relative_to(self._visible), file)
             self._unsynced.clear()
         return 0
 
     def fsync(self, path: str, _only_data: int, _fd: int) -> int:
         """Copy what was written since the last sync."""
         with self._lock:
-            if path in self._unsynced:
+            if changes := self._unsynced.pop(os.stat(self._visible + path).st_ino, None):
                 with open(self._visible + path, "rb") as visible, open(self._synced + path, "r+b") as synced:
-                    for offset, size in self._unsynced.pop(path):
+                    for offset, size in changes:
                         synced.seek(offset)
                         synced.write(os.pread(visible.fileno(), size, offset))
                     synced.truncate(os.fstat(visible.fileno()).st_size)
@@ -59,21 +62,27 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
     def write(self, path: str, data: bytes, offset: int, fd: int) -> int:
         with self._lock:
             size = os.pwrite(fd, data, offset)
-            self._unsynced.setdefault(path, []).append((offset, size))
+            self._unsynced.setdefault(os.fstat(fd).st_ino, []).append((offset, size))
             if fd in self._o_sync_fds:
                 self.fsync(path, 1, fd)
         return size
 
     def truncate(self, path: str, length: int, _fd: int | None = None) -> None:
         with self._lock:
+            before = os.stat(self._visible + path)
             os.truncate(self._visible + path, length)
-            self._unsynced.setdefault(path, []).append((length, 0))
+            removed_bytes = max(0, before.st_size - length)  # They are zeros if the file grows again.
+            self._unsynced.setdefault(before.st_ino, []).append((length, removed_bytes))
 
     def create(self, path: str, mode: int, flags: int) -> int:
         os.close(os.open(self._synced + path, os.O_WRONLY | os.O_CREAT, mode | 0o600))
-        return self._open(path, flags | os.O_CREAT, mode)
+        fd = self._open(path, flags | os.O_CREAT, mode)
+        self._unsynced.pop(os.fstat(fd).st_ino, None)  # A deleted file may have had this inode.
+        return fd
 
     def open(self, path: str, flags: int) -> int:
+        if flags & os.O_TRUNC:
+            self.truncate(path, 0)
         return self._open(path, flags, 0)
 
     def _open(self, path: str, flags: int, mode: int) -> int:
@@ -92,17 +101,12 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
 
     def unlink(self, path: str) -> None:
         with self._lock:
-            self._unsynced.pop(path, None)
             self._apply_to_both(os.unlink, path)
 
     def rename(self, old: str, new: str) -> None:
         with self._lock:
             for root in (self._visible, self._synced):
                 os.rename(root + old, root + new)
-            self._unsynced.pop(new, None)
-            moved = [path for path in self._unsynced if path == old or path.startswith(f"{old}/")]
-            for path in moved:
-                self._unsynced[new + path.removeprefix(old)] = self._unsynced.pop(path)
 
     def link(self, target: str, source: str) -> None:
         for root in (self._visible, self._synced):

@@ -48,3 +48,38 @@ def test_a_machine_that_permits_no_power_cut_says_what_to_install(tmp_path, monk
     monkeypatch.setattr("chaosctl.linux.power_cut.find_program", lambda _name: "")
     with pytest.raises(Missing, match="apt-get install fuse3"), disks([tmp_path]):
         pass
+
+
+def _sync(path):
+    with path.open("r+b") as file:
+        os.fsync(file.fileno())
+
+
+@pytest.mark.processes
+def test_a_power_cut_brings_back_nothing_that_was_truncated_before_a_sync(folder):
+    regrown = folder / "regrown"
+    emptied = folder / "emptied"
+    for path in (regrown, emptied):
+        path.write_bytes(b"old")
+        _sync(path)
+    os.truncate(regrown, 0)
+    os.truncate(regrown, 3)
+    emptied.write_bytes(b"")
+    for path in (regrown, emptied):
+        _sync(path)
+        with path.open("ab") as file:
+            file.write(b"not synced")
+    cut_power(folder)
+    assert (regrown.read_bytes(), emptied.read_bytes()) == (bytes(3), b"")
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("is_synced", [True, False])
+def test_a_hard_link_keeps_only_synced_data(folder, is_synced):
+    (folder / "draft").write_text("data")
+    os.link(folder / "draft", folder / "final")
+    (folder / "draft").unlink()
+    if is_synced:
+        _sync(folder / "final")
+    cut_power(folder)
+    assert (folder / "final").read_text() == ("data" if is_synced else "")
