@@ -1,5 +1,6 @@
 """Finds installed programs, including servers that Debian keeps outside PATH."""
 
+import re
 import shutil
 from pathlib import Path
 
@@ -8,5 +9,12 @@ SERVER_FOLDERS = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sb
 
 def find_program(name: str) -> str:
     """Return the path of a program, or "" if it is not installed. PATH comes first, then the newest version."""
-    folders = [str(folder) for pattern in SERVER_FOLDERS for folder in sorted(Path("/").glob(pattern), reverse=True)]
+    folders = []
+    for pattern in SERVER_FOLDERS:
+        folders += sorted(map(str, Path("/").glob(pattern)), key=_version, reverse=True)
     return shutil.which(name) or shutil.which(name, path=":".join(folders)) or ""
+
+
+def _version(folder: str) -> list[int]:
+    """Return the numbers in a path, so that 16 is newer than 9.6."""
+    return [int(number) for number in re.findall(r"\d+", folder)]
