@@ -139,7 +139,7 @@ def run_case(case: Case) -> Outcome:
         command = [sys.executable, "-m", "chaosctl", "run", str(file), *words, "--json", "--results", folder]
         done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
     if not done.stdout:
-        return Outcome("run error", done.stderr.strip()[-300:])
+        return Outcome("run error", done.stderr.strip()[-300:] or f"exit code {done.returncode}")
 
     findings = json.loads(done.stdout)["verdict"]
     violated = [name for name, check in findings["checks"].items() if check["valid"] == "fail"]
