@@ -10,19 +10,12 @@ from functools import partial
 from typing import Any, ClassVar
 
 from chaosctl.checkers.check import count_text, value_text
+from chaosctl.checkers.compared import count_compared, why_nothing_compared
 from chaosctl.checkers.linearizable_evidence import explain_violation
 from chaosctl.checkers.linearizable_models import Model
 from chaosctl.checkers.linearizable_plan import Step
 from chaosctl.checkers.linearizable_search import SearchResult, decide
-from chaosctl.checkers.objects import (
-    Objects,
-    count_compared,
-    model_of,
-    models_of,
-    objects_of,
-    steps_of,
-    why_nothing_compared,
-)
+from chaosctl.checkers.objects import Objects, model_of, models_of, objects_of, steps_of
 from chaosctl.history.calls import calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few

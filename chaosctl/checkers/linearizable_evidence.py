@@ -33,7 +33,7 @@ from chaosctl.checkers.linearizable_shrink import (
     shrink,
     valid_answers,
 )
-from chaosctl.checkers.objects import call_text
+from chaosctl.checkers.sentences import call_text
 from chaosctl.history.calls import Call
 from chaosctl.history.findings import Contradiction, Effect
 from chaosctl.verdict.result import CheckResult, Evidence, violated

@@ -14,6 +14,7 @@ The design follows the models of Knossos and Porcupine. Do not rename the classe
 
 from collections.abc import Hashable
 from copy import copy
+from enum import Enum, auto
 from typing import Any, ClassVar
 
 from chaosctl.checkers.values import hashable
@@ -30,6 +31,17 @@ EMPTY_ANSWERS = (None, (), "")
 
 READS, WRITES = ("r", "read"), ("w", "write")
 """The spellings of the steps of a transaction."""
+
+
+class Observation(Enum):
+    """What the result of a successful operation shows about earlier updates."""
+
+    UPDATE = auto()
+    """It shows the effect of one, as a read of 5 does."""
+    NO_UPDATE = auto()
+    """It could have shown one but does not, as with a read of null."""
+    NOT_A_READ = auto()
+    """It says nothing about the state, as with a write."""
 
 
 class Model:
@@ -83,11 +95,13 @@ class Model:
         """Return whether the operation stores something that later answers can show."""
         return f not in self.answers
 
-    def observes_update(self, f: str, value: Any) -> bool | None:
-        """Return whether the result shows the effect of an update, or None if the operation has no result."""
+    def observation(self, f: str, value: Any) -> Observation:
+        """Return what a successful operation with this value shows about earlier updates."""
         if f == "cas":
-            return True
-        return value not in EMPTY_ANSWERS if f in self.answers else None
+            return Observation.UPDATE
+        if f not in self.answers:
+            return Observation.NOT_A_READ
+        return Observation.NO_UPDATE if value in EMPTY_ANSWERS else Observation.UPDATE
 
 
 class Register(Model):
@@ -165,8 +179,8 @@ class MultiRegister(Model):
     def is_update(self, f: str, value: Transaction) -> bool:
         return any(kind in WRITES for kind, _key, _content in value)
 
-    def observes_update(self, f: str, value: Transaction) -> bool | None:
-        """Return whether a read shows what another transaction wrote; its own writes prove nothing."""
+    def observation(self, f: str, value: Transaction) -> Observation:
+        """Look for a value that another transaction wrote. Reading its own writes proves nothing."""
         written: set[Hashable] = set()
         read = []
         for kind, key, content in value:
@@ -175,9 +189,10 @@ class MultiRegister(Model):
             elif key not in written:
                 read.append((key, content))
         if not read:
-            return None
+            return Observation.NOT_A_READ
         assumed = self.initial if self.is_initial_assumed else ()
-        return any(content is not None and (key, content) not in assumed for key, content in read)
+        shows_update = any(content is not None and (key, content) not in assumed for key, content in read)
+        return Observation.UPDATE if shows_update else Observation.NO_UPDATE
 
 
 class KeyValue(Model):
@@ -220,8 +235,10 @@ class Counter(Model):
     def accepts(self, f: str, value: object) -> bool:
         return type(value) is int or (f == "increment" and value is None)
 
-    def observes_update(self, f: str, value: Any) -> bool | None:
-        return value != 0 if f == "read" else None
+    def observation(self, f: str, value: Any) -> Observation:
+        if f != "read":
+            return Observation.NOT_A_READ
+        return Observation.NO_UPDATE if value == 0 else Observation.UPDATE
 
 
 class Mutex(Model):

@@ -18,7 +18,7 @@ from itertools import accumulate
 from typing import ClassVar
 
 from chaosctl.checkers.check import count_text, missing_from_read, operation_evidence, timed_evidence, value_text
-from chaosctl.checkers.objects import who
+from chaosctl.checkers.sentences import who
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording

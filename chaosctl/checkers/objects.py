@@ -1,4 +1,4 @@
-"""Splits a history into independent objects for the consistency checks, and describes their operations in words.
+"""Splits a history into independent objects for the consistency checks, and their calls into steps.
 
 A history has one object with bare values, or several with `[key, value]` in every operation. There are two exceptions.
 Registers that appear in one transaction form one object, and the value of a mutex operation names either the mutex or
@@ -13,14 +13,13 @@ call, reduced to what the search for a valid order needs.
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import client_name, value_text
 from chaosctl.checkers.linearizable_models import MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
-from chaosctl.checkers.linearizable_plan import NEVER, Step
+from chaosctl.checkers.linearizable_plan import Step
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording, RunInfo
@@ -28,9 +27,6 @@ from chaosctl.history.registers import is_pair
 
 Objects = dict[Any, list[Call]]
 """The calls of each object, by key."""
-
-ANSWERING = frozenset().union(*(model.answers for model in MODELS.values()))
-"""Operations whose result is always shown, even if it is null."""
 
 
 def model_of(calls: Sequence[Call]) -> Model | None:
@@ -86,8 +82,15 @@ def models_of(objects: Objects, model: Model, info: RunInfo) -> dict[Any, Model]
     return {key: model if value is None else model.starting_with(value) for key, value in initial.items()}
 
 
-def is_keyed(calls: Iterable[Call]) -> bool:
-    """Return whether every argument looks like `[key, value]`."""
+def has_keys(calls: Iterable[Call], model: Model) -> bool:
+    """Return whether values are `[key, value]`. `model.keyed` decides if it is set, otherwise their shape."""
+    if isinstance(model, MultiRegister | Mutex):
+        return False
+    return arguments_look_keyed(calls) if model.keyed is None else model.keyed
+
+
+def arguments_look_keyed(calls: Iterable[Call]) -> bool:
+    """Return whether every argument has the shape `[key, value]`. This is a guess: a bare value may be a pair too."""
     for call in calls:
         argument = call.invoked.value
         if not is_pair(argument):
@@ -109,13 +112,6 @@ def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
     return None not in users and any(len(processes) > 1 for processes in users.values())
 
 
-def has_keys(calls: Iterable[Call], model: Model) -> bool:
-    """Return whether values are `[key, value]`, as the model says or else as they look."""
-    if isinstance(model, MultiRegister | Mutex):
-        return False
-    return is_keyed(calls) if model.keyed is None else model.keyed
-
-
 def recordings_of(recording: Recording, model: Model) -> dict[Any, Recording]:
     """Split a keyed recording into one per object, with bare values."""
     by_key = {}
@@ -132,7 +128,7 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
 
     Failed operations and unanswered reads constrain nothing, and are left out.
     """
-    has_key = has_keys(calls, model)
+    keyed = has_keys(calls, model)
     reads = model.reads
     answers = model.answers
     steps = []
@@ -148,7 +144,7 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
             value = invoked.value
             returned = None
 
-        if has_key:
+        if keyed:
             value = value[1]
         if type(value) is not int:  # Saves a call for the most common type.
             value = hashable(value)
@@ -156,63 +152,6 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
             value = model.without_answer(value)
         steps.append(Step(number, f, value, invoked.index, returned))
     return steps
-
-
-def count_compared(
-    objects: Objects, steps: Mapping[Any, Sequence[Step]], models: Mapping[Any, Model], *, by_session: bool
-) -> int:
-    """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
-
-    An answer counts if it observes an update, or follows an acknowledged update or a refused write. With `by_session`,
-    that update must be the same process's. For a mutex, the contended acquires count.
-    """
-    if any(isinstance(model, Mutex) for model in models.values()):
-        return sum(map(_count_contended, objects.values()))
-    return sum(_count_testable(objects[key], steps[key], models[key], by_session=by_session) for key in steps)
-
-
-def why_nothing_compared(model: Model) -> str:
-    """Return the reason for the user when `count_compared` is zero."""
-    if isinstance(model, Mutex):
-        return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
-    names = " or ".join(sorted(model.answers | ({"cas"} & model.operations)))
-    return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
-
-
-def who(call: Call) -> str:
-    """Return the name of a call's client, such as "c5" or "process 4"."""
-    return client_name(call.invoked)
-
-
-def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True) -> str:
-    """Return an operation as a sentence: "c5 wrote 42 to key 1 through n5".
-
-    Pass `key` if the values are `[key, value]`. `mark_unanswered` adds ", no answer" to a write that did not succeed.
-    """
-    f = call.invoked.f
-    node = call.last.node or call.invoked.node
-    has_result = call.outcome == "ok" and (f in ANSWERING or call.result not in (None, call.invoked.value))
-    argument = _without_key(call.invoked.value, key)
-    result = _without_key(call.result, key)
-    request = f if argument is None else f"{f} {value_text(argument)}"
-    through = f" through {node}" if node else ""
-    unanswered = ", no answer" if mark_unanswered and call.outcome != "ok" else ""
-
-    def key_text(preposition: str) -> str:
-        return "" if argument is call.invoked.value else f" {preposition} key {value_text(key)}"
-
-    if f in ("write", "put") and not has_result:
-        return f"{who(call)} wrote {value_text(argument)}{key_text('to')}{through}{unanswered}"
-    if f == "cas" and is_pair(argument) and not has_result:
-        old, new = map(value_text, argument)
-        return f"{who(call)} replaced {old} with {new}{key_text('in')}{through}{unanswered}"
-    if call.outcome != "ok":
-        to_node = f" to {node}" if node else ""
-        return f"{who(call)} sent {request}{key_text('for')}{to_node} and got no answer"
-    if f in ("read", "get"):
-        return f"{who(call)} read {value_text(result)}{key_text('from')}{through}"
-    completed = f"{who(call)} completed {request}{key_text('on')}{through}"
-    return f"{completed}: {value_text(result)}" if has_result else completed
 
 
 def _registers_of(transaction: Call) -> list[Any]:
@@ -228,53 +167,6 @@ def _initial_registers(objects: Objects, info: RunInfo) -> dict[Hashable, object
             for key in _registers_of(transaction):
                 initial[hashable(key)] = info.initial_value(key)
     return initial
-
-
-def _without_key(value: Any, key: Hashable) -> Any:
-    """Return the value of `[key, value]`, and anything else unchanged."""
-    return value[1] if key is not None and is_pair(value) and hashable(value[0]) == key else value
-
-
-def _count_testable(calls: list[Call], steps: Sequence[Step], model: Model, *, by_session: bool) -> int:
-    """Apply the rule of `count_compared` to one object."""
-    refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind)
-    first_refusal = min((call.last.index for call in refused), default=NEVER)
-    first_update: defaultdict[int, int] = defaultdict(lambda: NEVER)  # Row of the acknowledgement, by session.
-    count = 0
-    for number, f, value, invoked, returned in steps:
-        if returned is None:
-            continue
-        session = calls[number].invoked.process if by_session else 0
-        observes_update = model.observes_update(f, value)
-        follows_update = min(first_update[session], first_refusal) < invoked
-        if observes_update or (observes_update is False and follows_update):
-            count += 1
-        if model.is_update(f, value):
-            first_update[session] = min(returned, first_update[session])
-    return count
-
-
-def _count_contended(calls: list[Call]) -> int:
-    """Return how many requests for a lock were under way while another process held it."""
-    rows = sorted((row for call in calls for row in call.rows), key=lambda row: row.index)
-    holders: set[int] = set()
-    waiting: set[int] = set()
-    count = 0
-    for row in rows:
-        match row.f, row.type:
-            case "acquire", "invoke" if holders - {row.process}:
-                count += 1
-            case "acquire", "invoke":
-                waiting.add(row.process)
-            case "acquire", "ok":  # The requests that still wait have become contended.
-                holders.add(row.process)
-                count += len(waiting - {row.process})
-                waiting.clear()
-            case "acquire", _:
-                waiting.discard(row.process)
-            case _, "invoke":  # A release may take effect as soon as it is sent.
-                holders.discard(row.process)
-    return count
 
 
 def _grouped(calls: list[Call], keys: list[Hashable]) -> Objects:

@@ -23,7 +23,8 @@ from msgspec.structs import replace
 
 from chaosctl.checkers.check import operation_evidence, value_text
 from chaosctl.checkers.linearizable_models import Model, Queue
-from chaosctl.checkers.objects import has_keys, objects_of, who
+from chaosctl.checkers.objects import has_keys, objects_of
+from chaosctl.checkers.sentences import who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.recording import Recording

@@ -19,19 +19,12 @@ from itertools import accumulate
 from typing import ClassVar
 
 from chaosctl.checkers.check import count_text, operation_evidence
+from chaosctl.checkers.compared import count_compared, why_nothing_compared
 from chaosctl.checkers.linearizable_models import Model
 from chaosctl.checkers.linearizable_plan import NO_STATE, Transitions
 from chaosctl.checkers.linearizable_search import decide
-from chaosctl.checkers.objects import (
-    Objects,
-    call_text,
-    count_compared,
-    model_of,
-    models_of,
-    objects_of,
-    steps_of,
-    why_nothing_compared,
-)
+from chaosctl.checkers.objects import Objects, model_of, models_of, objects_of, steps_of
+from chaosctl.checkers.sentences import call_text
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few

@@ -23,7 +23,8 @@ from typing import Any, ClassVar, NamedTuple
 
 from chaosctl.checkers.check import count_text, operation_evidence
 from chaosctl.checkers.linearizable_models import KeyValue, Model, Register
-from chaosctl.checkers.objects import call_text, has_keys
+from chaosctl.checkers.objects import has_keys
+from chaosctl.checkers.sentences import call_text
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording

@@ -21,7 +21,7 @@ from chaosctl.checkers.check import value_text
 from chaosctl.checkers.isolation.txns import READS
 from chaosctl.checkers.linearizable_models import Model, MultiRegister, Mutex, OwnerAwareMutex, ReentrantMutex, Register
 from chaosctl.checkers.locks import with_owners
-from chaosctl.checkers.objects import accepts, has_keys, is_keyed, recordings_of, values_name_mutexes
+from chaosctl.checkers.objects import accepts, arguments_look_keyed, has_keys, recordings_of, values_name_mutexes
 from chaosctl.checkers.preloaded import infer_initial_values
 from chaosctl.cli.history_models import BANK_CHECKS, CHECKS, FALLBACK_CHECKS, KINDS, OBJECTS, TXN_MODELS, choose_model
 from chaosctl.cli.output import print_json
@@ -211,7 +211,7 @@ def _are_inserts(calls: list[Call]) -> bool:
     """Return whether writes add elements to a list that reads return, as in Jepsen's comments test."""
     if {call.invoked.f for call in calls} != {"read", "write"}:
         return False
-    keyed = is_keyed(calls)
+    keyed = arguments_look_keyed(calls)
     written = [call.invoked.value for call in calls if call.invoked.f == "write"]
     read = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
     if keyed:
@@ -230,7 +230,7 @@ def _fits_keys(calls: list[Call], model: Model) -> bool:
     """Return whether the values are as --keyed or --no-keyed says."""
     if isinstance(model, Mutex):
         return True  # Any value can name a lock.
-    return (is_keyed(calls) or not model.keyed) and accepts(model, calls)
+    return (arguments_look_keyed(calls) or not model.keyed) and accepts(model, calls)
 
 
 def _is_reacquired(calls: list[Call]) -> bool:

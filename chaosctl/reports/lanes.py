@@ -14,7 +14,7 @@ from html import escape
 from itertools import chain
 from typing import NamedTuple
 
-from chaosctl.checkers.objects import ANSWERING
+from chaosctl.checkers.sentences import ANSWERING
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import NEVER
 from chaosctl.history.findings import Contradiction

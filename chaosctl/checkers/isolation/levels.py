@@ -16,7 +16,7 @@ from chaosctl.checkers.isolation.list_append import ListAppend
 from chaosctl.checkers.isolation.rw_register import RwRegister
 from chaosctl.checkers.isolation.saturation import MAX_SATURATED_TXNS
 from chaosctl.checkers.isolation.txns import InvalidHistory, Txn, kind_of, parts_text, txns_of
-from chaosctl.checkers.objects import who
+from chaosctl.checkers.sentences import who
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import too_few

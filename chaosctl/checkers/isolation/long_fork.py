@@ -13,7 +13,7 @@ from typing import ClassVar
 
 from chaosctl.checkers.check import count_text, operation_evidence, value_text
 from chaosctl.checkers.isolation.txns import InvalidHistory, Key, Txn, parts_text, txns_of
-from chaosctl.checkers.objects import who
+from chaosctl.checkers.sentences import who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import too_few
