@@ -6,6 +6,7 @@
 
 The `Supervisor` starts and reaps the processes. Lines and signals go directly from the runner to the nodes. A node runs
 in `settings.directory`, and its stderr goes to `stderr.log` next to that directory. Leaving the block kills all nodes.
+Each start of a node is a new process, and its *incarnation* is the number of that start.
 """
 
 from __future__ import annotations
@@ -72,6 +73,8 @@ class Processes:
         self._orders = Outbox(MAX_PENDING_ORDERS)
         self._input_allowed = trio.Event()
         self._input_allowed.set()
+        # Background tasks must live as long as the caller's `async with` block, and synchronous methods add to them.
+        # So `__aenter__` enters this nursery, and `__aexit__` leaves it.
         self._nursery_context: AbstractAsyncContextManager[trio.Nursery] = trio.open_nursery()
 
     async def __aenter__(self) -> Processes:
@@ -86,15 +89,15 @@ class Processes:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
-        for incarnation in self._running.values():
-            incarnation.signal_group(signal.SIGKILL)
+        for process in self._running.values():
+            process.signal_group(signal.SIGKILL)
         self._nursery.cancel_scope.cancel()
         try:
             return await self._nursery_context.__aexit__(kind, error, trace)
         except BaseExceptionGroup as group:
             if len(group.exceptions) > 1:
                 raise
-            if group.exceptions[0] is error:
+            if group.exceptions[0] is error:  # The nursery only wrapped the error of the block: let that propagate.
                 return False
             raise group.exceptions[0] from None  # Callers expect a bare RunError, not a group.
 
@@ -127,17 +130,21 @@ class Processes:
             self._running[node].signal_group(signal.SIGKILL)
 
     def pause(self, node: str) -> None:
-        """SIGSTOP the node's whole group, except the adapter of a service that runs.
+        """SIGSTOP the node and its children, now or as soon as it exists.
 
-        The adapter is the service's client. If it stopped too, it would later flood the service with old requests.
+        For a service such as PostgreSQL, the top process is an adapter, which starts the server and forwards requests
+        to it. Only the server stays stopped: a stopped adapter would later flood it with old requests.
         """
-        if (paused := self._running.get(node)) is None:
+        process = self._running.get(node)
+        if process is None:
             return
-        paused.is_paused = True
-        paused.signal_group(signal.SIGSTOP)
-        if paused.pid and paused.launch.leaves_group and descendants(paused.pid):
+        process.is_paused = True
+        process.signal_group(signal.SIGSTOP)
+
+        is_running_adapter = process.pid != 0 and process.launch.leaves_group
+        if is_running_adapter and descendants(process.pid):  # Without descendants, there is no server to stop instead.
             with suppress(ProcessLookupError):
-                os.kill(paused.pid, signal.SIGCONT)
+                os.kill(process.pid, signal.SIGCONT)
 
     def resume(self, node: str) -> None:
         if node in self._running:
@@ -145,8 +152,8 @@ class Processes:
             self._running[node].signal_group(signal.SIGCONT)
 
     def deliver(self, node: str, line: bytes) -> bool:
-        incarnation = self._running.get(node)
-        return incarnation is not None and incarnation.inbox.put(line)
+        process = self._running.get(node)
+        return process is not None and process.inbox.put(line)
 
     def peek_delays(self) -> tuple[tuple[int, int], ...]:
         return self._timers.delays.peek()
@@ -210,25 +217,25 @@ class Processes:
         return data, descriptors
 
     def _on_started(self, report: Started, descriptors: list[int]) -> None:
-        incarnation = self._running[report.node]
-        incarnation.pid = report.pid
-        if incarnation.is_killed:
-            incarnation.signal_group(signal.SIGKILL)
-        elif incarnation.is_paused:
-            incarnation.signal_group(signal.SIGSTOP)
-        self._nursery.start_soon(self._pump, incarnation, descriptors)
+        process = self._running[report.node]
+        process.pid = report.pid
+        if process.is_killed:
+            process.signal_group(signal.SIGKILL)
+        elif process.is_paused:
+            process.signal_group(signal.SIGSTOP)
+        self._nursery.start_soon(self._serve_streams, process, descriptors)
 
     def _on_exited(self, report: Exited) -> None:
-        incarnation = self._running[report.node]
-        incarnation.pid = 0
-        incarnation.status = report.status
+        process = self._running[report.node]
+        process.pid = 0
+        process.status = report.status
         self._order(Forget(report.pid))
-        incarnation.drain_scope.deadline = trio.current_time() + DRAIN_TIMEOUT_S
-        incarnation.ended.set()
+        process.drain_scope.deadline = trio.current_time() + DRAIN_TIMEOUT_S
+        process.ended.set()
 
-    async def _pump(self, incarnation: _Process, descriptors: list[int]) -> None:
+    async def _serve_streams(self, process: _Process, descriptors: list[int]) -> None:
         """Serve a node's three streams until it has exited and its output is read, then call `on_exit`."""
-        launch = incarnation.launch
+        launch = process.launch
         stdin, stdout, stderr = descriptors
         log = Path(launch.settings.directory).parent / "stderr.log"
         log_offset = log.stat().st_size if log.exists() else 0
@@ -237,31 +244,40 @@ class Processes:
         lines = LineSplitter()
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._feed, incarnation, stdin)
-                with incarnation.drain_scope:
-                    async with trio.open_nursery() as streams:
-                        streams.start_soon(copy_to_log, stderr, log)
-                        async for data in read_chunks(stdout):
-                            self._report_lines(launch.node, lines, data)
-                await incarnation.ended.wait()
+                nursery.start_soon(self._write_input, process, stdin)
+                await self._read_output(process, stdout, stderr, lines, log)
+                await process.ended.wait()
                 nursery.cancel_scope.cancel()
 
-            if incarnation.drain_scope.cancelled_caught:  # There was no end of file, so the pipe may still hold output.
-                with suppress(BlockingIOError):
-                    self._report_lines(launch.node, lines, os.read(stdout, PIPE_BYTES))
-            if lines.rest() and not incarnation.is_killed:
-                self.on_problem(launch.node, "unfinished-line", lines.rest())
-            self._unread_lines[launch.node] = incarnation.inbox.lines_left(stdin)
+            self._report_last_output(process, stdout, lines)
+            self._unread_lines[launch.node] = process.inbox.lines_left(stdin)
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)
         del self._running[launch.node]
-        self.on_exit(launch.node, launch.incarnation, incarnation.status)
+        self.on_exit(launch.node, launch.incarnation, process.status)
 
-    async def _feed(self, incarnation: _Process, stdin: int) -> None:
+    async def _read_output(self, process: _Process, stdout: int, stderr: int, lines: LineSplitter, log: Path) -> None:
+        """Report stdout and copy stderr to `log`, until both close or DRAIN_TIMEOUT_S after the process exits."""
+        with process.drain_scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(copy_to_log, stderr, log)
+                async for data in read_chunks(stdout):
+                    self._report_lines(process.launch.node, lines, data)
+
+    def _report_last_output(self, process: _Process, stdout: int, lines: LineSplitter) -> None:
+        """Report what an exited process left in stdout, including a line that it did not finish."""
+        node = process.launch.node
+        if process.drain_scope.cancelled_caught:  # There was no end of file, so the pipe may still hold output.
+            with suppress(BlockingIOError):
+                self._report_lines(node, lines, os.read(stdout, PIPE_BYTES))
+        if lines.rest() and not process.is_killed:
+            self.on_problem(node, "unfinished-line", lines.rest())
+
+    async def _write_input(self, process: _Process, stdin: int) -> None:
         await self._input_allowed.wait()
-        incarnation.input_since_ns = self.now_ns()
-        await incarnation.inbox.write_to(stdin)
+        process.input_since_ns = self.now_ns()
+        await process.inbox.write_to(stdin)
 
     async def _await_startup(self) -> None:
         """Withhold all input from a large cluster until every node has started and is idle.
@@ -288,7 +304,7 @@ class Processes:
 
 @dataclass
 class _Process:
-    """One incarnation of a node, from `start` until `on_exit`."""
+    """The process of a node, from `start` until `on_exit`."""
 
     launch: Launch
     requested_ns: int
