@@ -1,7 +1,21 @@
 """A whole run: prepare, start, workload and faults, recover, final reads, measure, decide, write.
 
-`run_on_processes` and `run_in_simulation` prepare a run, `conduct` drives it, and `_conclude` evaluates it.
-`run_slow_enough` and `simulate_to_verdict` repeat a run whose verdict is unknown only for lack of time.
+On real processes:
+
+    run_on_processes       one run, at the speed that the caller gives
+    run_slow_enough        chooses the speed, and repeats the run more slowly if a busy machine left it unknown
+
+In simulation:
+
+    run_in_simulation      one run with all metrics, in a folder or in memory
+    simulate_to_verdict    the same, repeated with more time if that can decide a suspected finding
+    judge_in_simulation    one run in memory, for searches that need no metrics
+
+In all five, `conduct` takes the run through its phases. An `Ending` records how far the run got. It is filled in place,
+so that it can be saved even after an error or an interrupt.
+
+A finding is *suspected* if it may be a bug but the run cannot prove it, such as replicas that still differ when a short
+run ends. Its verdict is unknown (see `verdict/liveness.py`).
 """
 
 import gc
@@ -87,74 +101,6 @@ def run_on_processes(
         return _conclude(plan, folder, recorder, ending)
 
 
-def run_in_simulation(
-    plan: Plan, results: Path | None, *, messages_wanted: bool = True, recorder: Recorder | None = None
-) -> RunResult:
-    """Simulate a plan, and write it to a new folder below `results`.
-
-    If `results` is None, the run stays in memory, and the caller may supply the `recorder`.
-    """
-    ending = Ending()
-    if results is None:
-        collect_previous_run()
-        recorder = recorder or Recorder.in_memory(messages_wanted=messages_wanted)
-        host_in_simulation(conduct, plan, recorder, ending)
-        return _conclude(plan, None, recorder, ending)
-    folder = RunFolder(plan, results, "simulation")
-    recorder = Recorder.to_folder(folder.path, messages_wanted=messages_wanted)
-    with folder.saving_on_error(recorder, ending):
-        with progress.step("Simulating"):
-            host_in_simulation(conduct, plan, recorder, ending, is_interruptible=True)
-        if ending.end_ns >= LONG_RUN_NS:
-            gc.collect()  # The nodes are in reference cycles, and the checks need their memory.
-        return _conclude(plan, folder, recorder, ending)
-
-
-async def conduct(conductor: Conductor, watch: Watcher | None = None, search: Search = Trials.run_file) -> None:
-    """Take a run through its phases."""
-    async with trio.open_nursery() as nursery:
-        if watch is not None:
-            nursery.start_soon(watch, conductor)
-        with closing(conductor):
-            await conductor.start()
-            await conductor.run_load_and_faults(search)
-            await conductor.run_grace_period()
-            await conductor.wait_for_reads()
-            await conductor.send_final_reads()
-            await conductor.wait_for_writes()  # Last, because a write could hide lost data from the final reads.
-        nursery.cancel_scope.cancel()
-
-
-def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, ending: Ending) -> RunResult:
-    """Measure, decide and write."""
-    if folder is not None:
-        folder.write_ending(ending)
-    recorder.close()
-    recording = _recording(plan, recorder, ending, is_simulated=folder is None or folder.is_simulated)
-    metrics = measure_all(recording, plan.experiment.own_metrics)
-    verdict = judge(recording, plan.experiment.expect, plan.check_names, metrics)
-    if folder is not None:
-        folder.write_findings(metrics, verdict)
-    return RunResult(folder.path if folder else None, plan, recording, metrics, verdict, ending.interrupted)
-
-
-def judge_in_simulation(
-    plan: Plan, *, messages_wanted: bool, report_points: bool = False
-) -> tuple[Recording, RunVerdict]:
-    """Simulate a plan in memory, and skip the metrics unless a threshold needs them. Searches use this fast path.
-
-    With `report_points`, nodes emit `point_reached` at every named point.
-    """
-    collect_previous_run()
-    recorder = Recorder.in_memory(messages_wanted=messages_wanted)
-    ending = Ending()
-    host_in_simulation(conduct, plan, recorder, ending, report_points=report_points)
-    recording = _recording(plan, recorder, ending, is_simulated=True)
-    expect = plan.experiment.expect
-    metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
-    return recording, judge(recording, expect, plan.check_names, metrics)
-
-
 def run_slow_enough(
     plan: Plan, results: Path, watch: Watcher | None = None, notify: Callable[[str], object] = lambda _line: None
 ) -> RunResult:
@@ -187,6 +133,29 @@ def run_slow_enough(
     return repeated
 
 
+def run_in_simulation(
+    plan: Plan, results: Path | None, *, messages_wanted: bool = True, recorder: Recorder | None = None
+) -> RunResult:
+    """Simulate a plan, and write it to a new folder below `results`.
+
+    If `results` is None, the run stays in memory, and the caller may supply the `recorder`.
+    """
+    ending = Ending()
+    if results is None:
+        collect_previous_run()
+        recorder = recorder or Recorder.in_memory(messages_wanted=messages_wanted)
+        host_in_simulation(conduct, plan, recorder, ending)
+        return _conclude(plan, None, recorder, ending)
+    folder = RunFolder(plan, results, "simulation")
+    recorder = Recorder.to_folder(folder.path, messages_wanted=messages_wanted)
+    with folder.saving_on_error(recorder, ending):
+        with progress.step("Simulating"):
+            host_in_simulation(conduct, plan, recorder, ending, is_interruptible=True)
+        if ending.end_ns >= LONG_RUN_NS:
+            gc.collect()  # The nodes are in reference cycles, and the checks need their memory.
+        return _conclude(plan, folder, recorder, ending)
+
+
 def simulate_to_verdict(plan: Plan, results: Path | None, *, messages_wanted: bool = True) -> RunResult:
     """Simulate a plan. If it ends too early for a suspected finding, clear or confirm that in a longer run.
 
@@ -199,6 +168,38 @@ def simulate_to_verdict(plan: Plan, results: Path | None, *, messages_wanted: bo
     return msgspec.structs.replace(last, metrics=first.metrics)
 
 
+def judge_in_simulation(
+    plan: Plan, *, messages_wanted: bool, report_points: bool = False
+) -> tuple[Recording, RunVerdict]:
+    """Simulate a plan in memory, and skip the metrics unless a threshold needs them. Searches use this fast path.
+
+    With `report_points`, nodes emit `point_reached` at every named point.
+    """
+    collect_previous_run()
+    recorder = Recorder.in_memory(messages_wanted=messages_wanted)
+    ending = Ending()
+    host_in_simulation(conduct, plan, recorder, ending, report_points=report_points)
+    recording = _recording(plan, recorder, ending, is_simulated=True)
+    expect = plan.experiment.expect
+    metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
+    return recording, judge(recording, expect, plan.check_names, metrics)
+
+
+async def conduct(conductor: Conductor, watch: Watcher | None = None, search: Search = Trials.run_file) -> None:
+    """Take a run through its phases."""
+    async with trio.open_nursery() as nursery:
+        if watch is not None:
+            nursery.start_soon(watch, conductor)
+        with closing(conductor):
+            await conductor.start()
+            await conductor.run_load_and_faults(search)
+            await conductor.run_grace_period()
+            await conductor.wait_for_reads()
+            await conductor.send_final_reads()
+            await conductor.wait_for_writes()  # Last, because a write could hide lost data from the final reads.
+        nursery.cancel_scope.cancel()
+
+
 def extended(plan: Plan, verdict: RunVerdict) -> Plan | None:
     """Return the plan with enough time to decide its suspected findings, or None if more time would not help."""
     more_time = time_needed_s(verdict.checks.values())
@@ -206,6 +207,19 @@ def extended(plan: Plan, verdict: RunVerdict) -> Plan | None:
         return None
     experiment = plan.experiment.model_copy(update={key: float(seconds) for key, seconds in more_time.items()})
     return make_plan(experiment, plan.seed, plan.pattern, lambda _name: type(plan.workload))  # Workloads have state.
+
+
+def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, ending: Ending) -> RunResult:
+    """Measure, decide and write."""
+    if folder is not None:
+        folder.write_ending(ending)
+    recorder.close()
+    recording = _recording(plan, recorder, ending, is_simulated=folder is None or folder.is_simulated)
+    metrics = measure_all(recording, plan.experiment.own_metrics)
+    verdict = judge(recording, plan.experiment.expect, plan.check_names, metrics)
+    if folder is not None:
+        folder.write_findings(metrics, verdict)
+    return RunResult(folder.path if folder else None, plan, recording, metrics, verdict, ending.interrupted)
 
 
 def _recording(plan: Plan, recorder: Recorder, ending: Ending, *, is_simulated: bool) -> Recording:

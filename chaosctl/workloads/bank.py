@@ -41,7 +41,8 @@ class BankOptions(Options, frozen=True):
 class Bank(Workload):
     """Clients `transfer` money between accounts, and `audit` the accounts of one node.
 
-    If the system refuses a transfer (no cover, aborted), the operation fails. At the end, clients audit every node.
+    If the system refuses a transfer (insufficient funds, aborted), the operation fails. At the end, clients audit
+    every node.
     """
 
     Options = BankOptions

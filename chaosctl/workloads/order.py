@@ -23,7 +23,7 @@ class OrderOptions(Options, frozen=True):
     audits: Share = 0.1
     """Share of audits."""
     most: Count = 20
-    """Highest price. The lowest is 1."""
+    """The most that an order costs. Prices are drawn uniformly from 1 to this."""
 
     def shares(self) -> dict[str, float]:
         return {"audit": self.audits, "buy": 1 - self.audits}
@@ -32,8 +32,8 @@ class OrderOptions(Options, frozen=True):
 class OrderWorkload(Workload):
     """Clients `buy` one unit of an item, and `audit` the accounts of one node.
 
-    If the system refuses an order (sold out, no cover, aborted), the operation fails. At the end, clients audit every
-    node.
+    If the system refuses an order (sold out, insufficient funds, aborted), the operation fails. At the end, clients
+    audit every node.
     """
 
     Options = OrderOptions
