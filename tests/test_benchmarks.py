@@ -1,11 +1,13 @@
 """Every benchmark runs, and the table says what was measured."""
 
 import math
+import subprocess
+import sys
 
 import pytest
 from typer.testing import CliRunner
 
-from benchmarks.__main__ import app
+from benchmarks.__main__ import PAGE, app
 from benchmarks.rows import Row
 from benchmarks.table import SCRIPTS
 
@@ -32,11 +34,14 @@ def bench(monkeypatch):
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize("script", SCRIPTS)
-def test_tiny_run_prints_rows_and_leaves_the_page_alone(script, page):
-    result = CliRunner().invoke(app, [script, "--size=tiny"], catch_exceptions=False)
-    assert result.exit_code == 0
+def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
+    """A process has only one fork server, so a script must not start it for the tests that follow."""
+    before = PAGE.read_text("utf-8")
+    command = [sys.executable, "-m", "benchmarks", script, "--size=tiny"]
+    result = subprocess.run(command, cwd=PAGE.parents[1], check=False, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
     assert len(result.stdout.splitlines()) > 1
-    assert page.read_text("utf-8") == "Introduction\n"
+    assert PAGE.read_text("utf-8") == before
 
 
 @pytest.mark.parametrize(
