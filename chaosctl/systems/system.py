@@ -21,7 +21,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from chaosctl.errors import BadInput
-from chaosctl.linux.programs import find_program
+from chaosctl.linux.programs import find_program, parse_version
 from chaosctl.node.messages import ErrorCode
 from chaosctl.registry import activate_file, is_own_file, load, load_own
 from chaosctl.systems import SYSTEMS
@@ -191,7 +191,7 @@ class System:
         """Return why the installed server cannot have these options; empty if it can."""
         for name, first in cls.since.items():
             installed = cls.version() if options.get(name) else ""
-            if installed and _parse_version(installed) < _parse_version(first):
+            if installed and parse_version(installed) < parse_version(first):
                 return f"{name}: needs {next(iter(cls.programs))} {first} or newer, but {installed} is installed."
         return ""
 
@@ -223,10 +223,6 @@ def load_system(kind: str) -> type[System]:
 
 def _is_system(value: object) -> bool:
     return isinstance(value, type) and issubclass(value, System)
-
-
-def _parse_version(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def _can_import(module: str) -> bool:
