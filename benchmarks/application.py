@@ -18,7 +18,7 @@ import msgspec
 from benchmarks.rows import Row, Size
 from chaosctl.backends.launch import load_server
 from chaosctl.errors import ExitCode
-from chaosctl.history.exploration import Exploration
+from chaosctl.history.exploration import ApplicationExploration
 
 SHOP = Path(__file__).parents[1] / "examples" / "shop"
 FIRST_FINDING_GOAL_S = 20
@@ -26,7 +26,7 @@ WHOLE_SEARCH_GOAL_S = 60
 
 
 def measure(size: Size) -> Iterator[Row]:
-    if missing := load_server("postgresql").missing() or load_server("redis").missing():
+    if missing := load_server("postgresql").install_command() or load_server("redis").install_command():
         yield Row("the shop", None, note=missing)
     elif size is Size.TINY:
         yield _whole_search(_explore("outbox.toml", "--limit=1"))
@@ -35,7 +35,7 @@ def measure(size: Size) -> Iterator[Row]:
         yield _whole_search(_explore("outbox.toml"))
 
 
-def _first_finding(search: Exploration) -> Row:
+def _first_finding(search: ApplicationExploration) -> Row:
     what = "shop with a dual write: first finding"
     if search.verdict != "fail" or search.first_finding_s is None:
         return Row(what, math.inf, "s", at_most=FIRST_FINDING_GOAL_S, note=f"{search.verdict}: {search.why}")
@@ -43,7 +43,7 @@ def _first_finding(search: Exploration) -> Row:
     return Row(what, search.first_finding_s, "s", at_most=FIRST_FINDING_GOAL_S, note=note)
 
 
-def _whole_search(search: Exploration) -> Row:
+def _whole_search(search: ApplicationExploration) -> Row:
     what = "correct shop: whole search"
     if search.verdict != "pass":
         return Row(what, math.inf, "s", at_most=WHOLE_SEARCH_GOAL_S, note=f"{search.verdict}: {search.why}")
@@ -51,7 +51,7 @@ def _whole_search(search: Exploration) -> Row:
     return Row(what, search.search_s, "s", at_most=WHOLE_SEARCH_GOAL_S, note=note)
 
 
-def _explore(file: str, *options: str) -> Exploration:
+def _explore(file: str, *options: str) -> ApplicationExploration:
     """Explore one variant of the shop. Raises CalledProcessError if chaosctl ends without a verdict."""
     # The shop starts `python3`, and needs the drivers that this Python has.
     environment = os.environ | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
@@ -60,4 +60,4 @@ def _explore(file: str, *options: str) -> Exploration:
         done = subprocess.run([*command, *options], env=environment, stdout=subprocess.PIPE, check=False)
     if done.returncode not in (ExitCode.REGRESSED, ExitCode.UNKNOWN):
         done.check_returncode()
-    return msgspec.json.decode(done.stdout, type=Exploration)
+    return msgspec.json.decode(done.stdout, type=ApplicationExploration)

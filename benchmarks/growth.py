@@ -2,11 +2,13 @@
 
 Every pattern is simulated with 5 nodes, 100 operations per second and one crash. CPU time covers the simulation, the
 checks, the metrics and the run folder. It leaves out Python's start and the imports, which would hide growth. Memory is
-the peak of a process that runs only this pattern.
+the peak of a process that runs only this pattern. The speed of a shared machine drifts, so the short run is measured
+before and after the long one, and the mean counts.
 
 The size `long` goes on to 640 s, and adds an hour of Raft with its HTML page.
 """
 
+import gc
 import multiprocessing
 import resource
 import sys
@@ -20,7 +22,7 @@ from pathlib import Path
 
 from benchmarks.rows import Row, Size
 from benchmarks.simulating import simulate
-from chaosctl.history.folder import read_run
+from chaosctl.history.stored_run import read_run
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.html import page
 
@@ -68,9 +70,9 @@ def _growth(patterns: Sequence[str], short_s: float) -> Iterator[Row]:
     long_s = short_s * LENGTH_RATIO
     long_runs = []
     with _fresh_processes() as pool:
-        for short, long in pool.map(partial(_run_both, short_s=short_s, long_s=long_s), patterns):
+        for short_cpu_s, long in pool.map(partial(_run_short_and_long, short_s=short_s, long_s=long_s), patterns):
             what = f"{long.pattern}: CPU of {long_s:g} s against {short_s:g} s"
-            yield Row(what, long.cpu_s / short.cpu_s, "times", at_most=CPU_RATIO_GOAL, note=_describe(long))
+            yield Row(what, long.cpu_s / short_cpu_s, "times", at_most=CPU_RATIO_GOAL, note=_describe(long))
             long_runs.append(long)
     largest = max(long_runs, key=lambda run: run.folder_mb)
     goal_mb = FOLDER_GOAL_MB_PER_S * long_s
@@ -88,9 +90,14 @@ def _fresh_processes() -> ProcessPoolExecutor:
     return ProcessPoolExecutor(2, multiprocessing.get_context("forkserver"), max_tasks_per_child=1)
 
 
-def _run_both(pattern: str, short_s: float, long_s: float) -> tuple[Cost, Cost]:
+def _run_short_and_long(pattern: str, short_s: float, long_s: float) -> tuple[float, Cost]:
+    """Return the CPU seconds of the short run, and the cost of the long one."""
     _run(pattern, WARM_UP_S)  # The first run imports the pattern, its checks and the metrics.
-    return _run(pattern, short_s), _run(pattern, long_s)
+    before = _run(pattern, short_s)
+    long = _run(pattern, long_s)
+    gc.collect()  # Otherwise the next run would pay for freeing this one.
+    after = _run(pattern, short_s)
+    return (before.cpu_s + after.cpu_s) / 2, long
 
 
 def _run(pattern: str, duration_s: float, *, with_html: bool = False) -> Cost:

@@ -13,7 +13,7 @@ from random import Random
 from msgspec.structs import replace
 
 from benchmarks.rows import Row, Size
-from chaosctl.history.importing import declare
+from chaosctl.history.importing import imported_run_info
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.verdict.decide import judge_check
@@ -27,7 +27,9 @@ def measure(size: Size) -> Iterator[Row]:
     yield _check("linearizable", "register with unique values", _register_history(count, values=2**62), goal_s=0.5)
     yield _check("linearizable", "register with 5 values", _register_history(count // 10, values=5), goal_s=2)
     for kind in ("list-append", "rw-register"):
-        transactions = txn_stores.history(txn_stores.Serial(), kind, Random(1), count=count, clients=CLIENTS)
+        transactions = txn_stores.random_history(
+            txn_stores.SerialStore(), kind, Random(1), count=count, clients=CLIENTS
+        )
         yield _check("strict-serializable", f"{kind} transactions", transactions, goal_s=5)
 
 
@@ -62,4 +64,4 @@ def _register_history(count: int, values: int) -> Recording:
             waiting[client] = Operation(index=now, time=now, process=client, type="invoke", f=f, value=value)
             rows.append(waiting[client])
             started += 1
-    return Recording(declare(Path("register"), rows), rows)
+    return Recording(imported_run_info(Path("register"), rows), rows)

@@ -5,7 +5,8 @@ from pathlib import Path
 from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.experiment.load import load
 from chaosctl.runner.plan import make_plan
-from chaosctl.runner.run import RunResult, run_in_simulation
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import run_in_simulation
 
 
 def simulate(toml: str, *overrides: str, seed: int = 1, results: Path | None = None) -> RunResult:

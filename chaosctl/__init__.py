@@ -27,7 +27,7 @@ _NAMES_BY_MODULE = {
     "faults.node_faults": ["NodeFault"],
     "faults.nodes": ["Nodes"],
     "faults.occurrence": ["Occurrence"],
-    "network.network": ["Effect"],
+    "network.effect": ["Effect"],
 }
 
 __all__ = [name for names in _NAMES_BY_MODULE.values() for name in names]

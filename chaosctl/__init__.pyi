@@ -13,7 +13,7 @@ from chaosctl.history.measurements import MeasuredValue as MeasuredValue
 from chaosctl.history.recording import Recording as Recording
 from chaosctl.history.records import Operation as Operation
 from chaosctl.metrics.metric import Observed as Observed
-from chaosctl.network.network import Effect as Effect
+from chaosctl.network.effect import Effect as Effect
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message
 from chaosctl.node.messages import RpcError as RpcError

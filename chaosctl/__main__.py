@@ -19,7 +19,9 @@ def main() -> None:
         sys.stderr.write(f"chaosctl had to stop: {what}.\n")
         sys.exit(3)  # ExitCode.RUN_ERROR, which we may be unable to import.
     finally:
-        gc.freeze()  # Skip the final collection, which takes a sixth of the time of a short command.
+        # Python collects garbage once more when it exits, which takes a sixth of the time of a short command.
+        # That collection skips frozen objects.
+        gc.freeze()
 
 
 if __name__ == "__main__":

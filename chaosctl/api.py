@@ -1,4 +1,11 @@
-"""`run` and `check`: the commands of the same names as Python functions. Import them from `chaosctl`."""
+"""`run` and `check`: the commands of the same names as Python functions. Import them from `chaosctl`.
+
+    result = chaosctl.run("raft-election/leader-crash", simulate=True, seed=7)
+    assert result, result.why
+
+`run` carries out an experiment. `check` judges a *history* that another tool has recorded: the operations that clients
+invoked, and the answers that they got. Both return their result instead of printing it.
+"""
 
 import asyncio
 import gc
@@ -16,19 +23,23 @@ from threading import Lock
 import msgspec
 import trio
 
-from chaosctl.cli.histories import HistoryOptions, check_history
+from chaosctl.cli.histories import check_history
+from chaosctl.cli.history_inference import HistoryOptions
 from chaosctl.cli.plans import load_plan
-from chaosctl.errors import explained
-from chaosctl.experiment.library import find
+from chaosctl.error_messages import converting_errors
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.findings import CheckResult, Verdict
 from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.records import Operation
-from chaosctl.registry import OwnCode
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.run import RunResult, run_in_simulation, run_slow_enough
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.user_code import UserCode
 
 _RUN_LOCK = Lock()
+"""Runs take turns, because the user's code of only one experiment can be active in a process."""
 
 
 @dataclass(frozen=True)
@@ -55,7 +66,10 @@ class ExperimentResult:
     """Equal to "pass", "fail" or "unknown"."""
     why: str
     as_expected: bool
-    """Whether the run met the file's `[expect]`, so that `chaosctl run` would exit with 0."""
+    """Whether the run met the file's `[expect]`, so that `chaosctl run` would exit with 0.
+
+    This is not the same as a pass: an experiment that demonstrates a bug expects the verdict "fail".
+    """
     seed: int
     folder: Path | None
     """The recording, for `chaosctl report`. None for a simulation without `results`."""
@@ -84,20 +98,20 @@ def run(
     Raises BadInput if the experiment is invalid, and another ChaosctlError if the run cannot be completed.
     """
     settings = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
-    with _RUN_LOCK, _restoring_interpreter(), explained():
-        plan = load_plan(find(str(Path(experiment))), seed=seed, overrides=settings, simulate=simulate)
-        finished = _run_plan(plan, Path(results) if results else None, simulate=simulate)
-    if finished.interrupted:
+    with _RUN_LOCK, _restoring_interpreter(), converting_errors():
+        plan = load_plan(find_experiment(str(Path(experiment))), seed=seed, overrides=settings, simulate=simulate)
+        result = _run_plan(plan, Path(results) if results else None, simulate=simulate)
+    if result.interrupted:
         raise KeyboardInterrupt
     return ExperimentResult(
-        verdict=Verdict(finished.verdict.verdict),
-        why=finished.verdict.why,
-        as_expected=finished.verdict.as_expected,
+        verdict=Verdict(result.verdict.verdict),
+        why=result.verdict.why,
+        as_expected=result.verdict.as_expected,
         seed=plan.seed,
-        folder=finished.folder,
-        checks=finished.verdict.checks,
-        metrics=finished.metrics,
-        history=finished.recording.operations,
+        folder=result.folder,
+        checks=result.verdict.checks,
+        metrics=result.metrics,
+        history=result.recording.operations,
     )
 
 
@@ -114,7 +128,8 @@ def check(
     The options are those of `chaosctl check`, and by default follow from the operations. Raises BadInput if they or
     the rows are invalid.
     """
-    options = HistoryOptions(model, checks, "" if initial is None else json.dumps(initial), keyed)
+    initial_json = "" if initial is None else json.dumps(initial)
+    options = HistoryOptions(model=model, checks=checks, initial=initial_json, keyed=keyed)
     if isinstance(history, str | PathLike):
         return _check_file(Path(history), options)
     with TemporaryDirectory(prefix="chaosctl-") as folder:  # So that rows are validated exactly as files are.
@@ -124,6 +139,7 @@ def check(
 
 
 def _check_file(file: Path, options: HistoryOptions) -> HistoryResult:
+    """Check a history file. The verdict is the worst of all checks, and the first check with it gives the reason."""
     checked = check_history(file, options)
     verdict = Verdict.worst([result.valid for result in checked.checks.values()])
     why = next(f"{name}: {result.why}" for name, result in checked.checks.items() if result.valid is verdict)
@@ -131,14 +147,16 @@ def _check_file(file: Path, options: HistoryOptions) -> HistoryResult:
 
 
 def _run_plan(plan: Plan, results: Path | None, *, simulate: bool) -> RunResult:
+    """Run a plan in the caller's thread if possible, and otherwise in a new one."""
     if simulate:
-        start = partial(run_in_simulation, plan, results)
+        run_plan = partial(run_in_simulation, plan, results)
     else:
-        start = partial(run_slow_enough, plan, results or Path("results"))
+        run_plan = partial(run_slow_enough, plan, results or Path("results"))
     if not _is_in_event_loop():
-        return start()  # Ctrl-C and the watchdog for busy loops work only in the main thread.
+        # We avoid a new thread, because Ctrl-C and the watchdog for busy loops work only in the main thread.
+        return run_plan()
     with ThreadPoolExecutor(max_workers=1) as thread:  # A run has its own event loop, and loops cannot be nested.
-        return thread.submit(start).result()
+        return thread.submit(run_plan).result()
 
 
 def _is_in_event_loop() -> bool:
@@ -156,5 +174,5 @@ def _restoring_interpreter() -> Iterator[None]:
     try:
         yield
     finally:
-        OwnCode().activate()
+        UserCode().activate()  # Activating empty code removes the experiment's modules from `sys.modules`.
         gc.set_threshold(*thresholds)

@@ -1,7 +1,12 @@
 """Looks up patterns, systems, faults, workloads, checks and metrics by name.
 
 Each package has a registry in its `__init__.py` that maps names to "module:attribute" strings. Entries are imported on
-first use, so validating a file loads only the pattern that it names.
+first use, so validating a file loads only the pattern that it names. A name that ends in ".py" is not in a registry: it
+means a file of the user.
+
+A *pattern* is a protocol that is written for chaosctl, such as Raft. A *system* is a real server, such as etcd.
+`experiment/` validates files against all these names, but may not import the packages that define them. So `catalogue`
+hands it the names together with the functions that load them.
 """
 
 from collections.abc import Iterator, Mapping
@@ -13,9 +18,10 @@ from chaosctl.checkers import CHECKS
 from chaosctl.faults import FAULTS
 from chaosctl.metrics import METRICS
 from chaosctl.patterns import PATTERNS
-from chaosctl.registry import is_own_file, load, load_own_class
+from chaosctl.registry import load, load_user_class
 from chaosctl.systems import SYSTEMS
 from chaosctl.systems.system import load_system
+from chaosctl.user_code import is_user_file
 from chaosctl.workloads import WORKLOADS
 
 if TYPE_CHECKING:
@@ -27,22 +33,25 @@ if TYPE_CHECKING:
     from chaosctl.workloads.workload import Workload
 
 
-GROUPS = {
+DEFAULT_GROUP = "replication"
+"""The group of every pattern that `PATTERN_GROUPS` does not name."""
+
+PATTERN_GROUPS = {
     "elections": ("raft-election", "bully", "ring", "lease", "failure-detector"),
     "consensus": ("paxos", "multi-paxos", "raft"),
     "transactions": ("two-phase-commit", "tcc", "saga", "outbox", "message-transaction", "txn-store"),
-    "replication": (),
+    DEFAULT_GROUP: (),
     "applications": ("split-brain", "leader-workers", "orders"),
 }
-"""Groups of patterns, in the order of the overview. Those in no other group are "replication"."""
+"""Groups of patterns, in the order in which `chaosctl list` shows them."""
 
 
 def patterns_by_group() -> dict[str, list[str]]:
     """Return the names of all patterns, by group."""
-    group_of = {name: group for group, names in GROUPS.items() for name in names}
-    patterns: dict[str, list[str]] = {group: [] for group in GROUPS}
+    group_of = {name: group for group, names in PATTERN_GROUPS.items() for name in names}
+    patterns: dict[str, list[str]] = {group: [] for group in PATTERN_GROUPS}
     for name in PATTERNS:
-        patterns[group_of.get(name, "replication")].append(name)
+        patterns[group_of.get(name, DEFAULT_GROUP)].append(name)
     return patterns
 
 
@@ -63,7 +72,7 @@ def catalogue() -> "Catalogue":
         workload_operations=lambda name: load_workload(name).operations,
         checks=tuple(CHECKS),
         check=load_check,
-        metrics=_Dimensions,
+        metrics=_MetricDimensions,
         metric_unit=lambda name: load_metric(name).unit,
         metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
         metric_types=lambda name: getattr(load_metric(name), "types", ()),
@@ -73,7 +82,7 @@ def catalogue() -> "Catalogue":
 
 def pattern_of(experiment: "Experiment") -> "Pattern | None":
     """Return the pattern of an experiment, or None if it tests a program."""
-    experiment.code.activate()
+    experiment.code.activate()  # The pattern may be a file of the user, which only this makes importable.
     return load_pattern(experiment.system.pattern) if experiment.system.pattern else None
 
 
@@ -84,17 +93,19 @@ def load_pattern(name: str) -> "Pattern":
 
 
 def load_fault(name: str) -> "type[FaultTable]":
-    return cast("type[FaultTable]", load_own_class(name, "aim") if is_own_file(name) else load(FAULTS[name]))
+    if is_user_file(name):
+        return cast("type[FaultTable]", load_user_class(name, method="aim"))
+    return cast("type[FaultTable]", load(FAULTS[name]))
 
 
 def load_workload(name: str) -> "type[Workload]":
-    if is_own_file(name):
-        return cast("type[Workload]", load_own_class(name, "next", ["operations", "Options"]))
+    if is_user_file(name):
+        return cast("type[Workload]", load_user_class(name, method="next", attributes=["operations", "Options"]))
     return cast("type[Workload]", load(WORKLOADS[name]))
 
 
 def load_check(name: str) -> "type[Check]":
-    return type(checkers.load(name))
+    return type(checkers.load_check(name))
 
 
 def load_metric(name: str) -> "type[Metric]":
@@ -102,12 +113,14 @@ def load_metric(name: str) -> "type[Metric]":
 
 
 def _workload_sends(workload: str, options: Mapping[str, Any], operation: str) -> bool:
+    """Return whether a workload with these options ever sends this operation."""
     shares = load_workload(workload).Options(**options).shares()
-    return operation not in shares or shares[operation] > 0
+    can_be_turned_off = operation in shares
+    return not can_be_turned_off or shares[operation] > 0
 
 
-class _Dimensions(Mapping[str, tuple[str, ...]]):
-    """Maps metric names to their dimensions, importing each metric on first access."""
+class _MetricDimensions(Mapping[str, tuple[str, ...]]):
+    """Maps each metric's name to its dimensions, by which its values are split. Imports a metric on first access."""
 
     def __getitem__(self, name: str) -> tuple[str, ...]:
         return load_metric(name).dimensions

@@ -28,8 +28,14 @@ def fields_of(event: Event) -> dict[str, Any]:
     return {name: value for name, value in msgspec.structs.asdict(event).items() if value is not msgspec.UNSET}
 
 
-LEADER_SILENT, LEADER_CONFIRMED = "leader_silent", "leader_confirmed"
-"""A leading server stopped answering chaosctl's polls for its role, or confirmed that role again."""
+# A real service, such as etcd, emits no events. chaosctl runs an *adapter* beside it, which polls the service and
+# reports what it sees. These are the names of such events.
+
+LEADER_SILENT = "leader_silent"
+"""A leading server stopped answering chaosctl's polls for its role."""
+
+LEADER_CONFIRMED = "leader_confirmed"
+"""After `LEADER_SILENT`, the server answered again and said that it still leads."""
 
 TERMINATED = "terminated"
 """A service has ended after SIGTERM."""

@@ -2,7 +2,10 @@
 
 A secret lives in an environment variable, which all processes of a run inherit. Experiments and the files made from
 them hold only the reference `${NAME}`. The process that needs the value calls `expand`. What comes back from a user's
-programs passes `mask`, which puts the reference in place of the value.
+programs passes `mask`, which puts the reference in place of the value:
+
+    expand("Bearer ${TOKEN}")           -> "Bearer hunter22"
+    mask("invalid token: hunter22")     -> "invalid token: ${TOKEN}"
 """
 
 import json
@@ -15,22 +18,26 @@ from html import escape
 from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus
 
-from chaosctl.errors import REFUSED
+from chaosctl.errors import REFUSAL_PREFIX
 
 REFERENCE = re.compile(r"(?P<escaped>\$)?\$\{(?P<name>[A-Za-z_]\w*)\}")
 """`${NAME}`. `$${NAME}` stands for that text itself."""
 
 SECRETS_VARIABLE = "CHAOSCTL_SECRETS"
-"""The variable that lists the variables with secrets."""
+"""The environment variable that names all variables with secrets, separated by spaces."""
 
 MIN_SECRET_BYTES = 4
 """A shorter value, such as `1`, occurs in every log by chance."""
 
 MIN_PREFIX_BYTES = 12
-"""Long texts are cut, so the start of a secret is masked too, from this length on."""
+"""A program may truncate a text in the middle of a secret. We mask what is left if it has at least this length."""
 
-NEVER_MASKED = f"{REFUSED} append".encode()
-"""chaosctl looks for these in logs and in transactions, so a password such as "chaosctl" must not hide them."""
+NEVER_MASKED = f"{REFUSAL_PREFIX} append".encode()
+"""A secret that is a substring of this text is not masked.
+
+chaosctl reads masked output itself: it looks for `REFUSAL_PREFIX` in logs, and for the operation "append" in
+transactions. If a test password were "chaosctl", masking it would change that prefix, and we would not find it.
+"""
 
 MAX_LINE_BYTES = 1 << 20
 """`LogMask` buffers at most this much of a line."""
@@ -46,10 +53,12 @@ def register(name: str) -> None:
 def store(label: str, value: str) -> str:
     """Put a secret into a variable of its own, and return the reference."""
     stem = "CHAOSCTL_SECRET_" + re.sub(r"[^A-Z0-9]+", "_", label.upper()).strip("_")
-    name, number = stem, 1
-    while os.environ.setdefault(name, value) != value:  # Another secret with the same label has this name.
+    name = stem
+    number = 1
+    while name in os.environ and os.environ[name] != value:  # Another secret with the same label has this name.
         number += 1
         name = f"{stem}_{number}"
+    os.environ[name] = value
     register(name)
     return f"${{{name}}}"
 
@@ -60,10 +69,13 @@ def references(value: Any) -> list[str]:
 
 
 def expand(value: Any, quoted: Callable[[str], str] = str) -> Any:
-    """Return a JSON value with the secrets in place of their references."""
+    """Return a JSON value with the secrets in place of their references. Each secret passes through `quoted`."""
 
     def replace(match: re.Match[str]) -> str:
-        return match[0][1:] if match["escaped"] else quoted(os.environ.get(match["name"], match[0]))
+        reference = match[0]
+        if match["escaped"]:
+            return reference.removeprefix("$")
+        return quoted(os.environ.get(match["name"], reference))
 
     return _map_texts(value, lambda text: REFERENCE.sub(replace, text))
 
@@ -80,10 +92,14 @@ def mask_bytes(data: bytes, *, keep_length: bool = False) -> bytes:
     masked = bytearray()
     position = 0
     for start, end, variable in _find_secrets(data):
-        if end > position:  # Secrets can overlap.
-            masked += data[position:start]
-            masked += b"*" * (end - len(masked)) if keep_length else f"${{{variable}}}".encode()
-            position = end
+        if end <= position:
+            continue  # This secret lies inside one that is already masked.
+        masked += data[position:start]  # Empty if this secret overlaps the previous one.
+        if keep_length:
+            masked = masked.ljust(end, b"*")
+        else:
+            masked += f"${{{variable}}}".encode()
+        position = end
     return bytes(masked) + data[position:]
 
 
@@ -109,7 +125,7 @@ class LogMask:
         return mask_bytes(rest)
 
 
-class _Occurrence(NamedTuple):
+class _SecretMatch(NamedTuple):
     start: int
     end: int
     variable: str
@@ -119,43 +135,51 @@ def _secret_variables() -> list[str]:
     return os.environ.get(SECRETS_VARIABLE, "").split()
 
 
-def _find_secrets(data: bytes) -> list[_Occurrence]:
+def _find_secrets(data: bytes) -> list[_SecretMatch]:
     """Find whole and truncated secrets, from left to right. At the same offset, the longest comes first."""
     secrets = tuple((name, os.environ.get(name, "")) for name in _secret_variables())
-    occurrences = []
-    for form, variable in _forms(secrets).items():
-        start = -1
-        while (start := data.find(form[:MIN_PREFIX_BYTES], start + 1)) >= 0:
-            matched = os.path.commonprefix([form, data[start : start + len(form)]])  # noqa: RUF071 - no paths.
-            occurrences.append(_Occurrence(start, start + len(matched), variable))
-    return sorted(occurrences, key=lambda occurrence: (occurrence.start, -occurrence.end))
+    matches = []
+    for spelling, variable in _spellings(secrets).items():
+        prefix = spelling[:MIN_PREFIX_BYTES]
+        start = data.find(prefix)
+        while start >= 0:
+            matched = os.path.commonprefix([spelling, data[start : start + len(spelling)]])  # noqa: RUF071 - no paths.
+            matches.append(_SecretMatch(start, start + len(matched), variable))
+            start = data.find(prefix, start + 1)
+    return sorted(matches, key=lambda match: (match.start, -match.end))
 
 
 @lru_cache(maxsize=1)
-def _forms(secrets: tuple[tuple[str, str], ...]) -> dict[bytes, str]:
+def _spellings(secrets: tuple[tuple[str, str], ...]) -> dict[bytes, str]:
     """Return each way in which a secret may be written, with its variable."""
-    forms: dict[bytes, str] = {}
+    spellings: dict[bytes, str] = {}
     for name, value in secrets:
         for line in value.splitlines():  # Logs are masked line by line.
-            forms |= dict.fromkeys(_encodings(line.strip()), name)
-    return {form: name for form, name in forms.items() if len(form) >= MIN_SECRET_BYTES and form not in NEVER_MASKED}
+            spellings |= dict.fromkeys(_encodings(line.strip()), name)
+    return {
+        spelling: name
+        for spelling, name in spellings.items()
+        if len(spelling) >= MIN_SECRET_BYTES and spelling not in NEVER_MASKED
+    }
 
 
 def _encodings(text: str) -> Iterator[bytes]:
     """Yield the text as it may appear in logs: plain, escaped for JSON, Python, HTML or URLs, and in base64."""
     raw = os.fsencode(text)
-    in_json = json.dumps(text)[1:-1]
+    if len(raw) < MIN_SECRET_BYTES:
+        return
+    in_json = json.dumps(text)[1:-1]  # This slice and those below remove the quotes.
     escaped = (
         in_json,
-        in_json.replace("/", "\\/"),
-        repr(in_json)[1:-1],
+        in_json.replace("/", "\\/"),  # Some JSON encoders also escape slashes.
+        repr(in_json)[1:-1],  # A JSON text that Python has printed.
         repr(text)[1:-1],
         repr(raw)[2:-1],
         escape(text),
     )
-    if len(raw) >= MIN_SECRET_BYTES:
-        yield from map(os.fsencode, (text, *escaped, quote(raw), quote(raw, safe=""), quote_plus(raw)))
-        yield from _base64_fragments(raw)
+    in_urls = (quote(raw), quote(raw, safe=""), quote_plus(raw))
+    yield from map(os.fsencode, (text, *escaped, *in_urls))
+    yield from _base64_fragments(raw)
 
 
 def _base64_fragments(secret: bytes) -> Iterator[bytes]:
@@ -171,6 +195,7 @@ def _base64_fragments(secret: bytes) -> Iterator[bytes]:
 
 
 def _map_texts(value: Any, change: Callable[[str], str]) -> Any:
+    """Return a JSON value with `change` applied to each of its strings, including the keys of objects."""
     if isinstance(value, dict):
         return {_map_texts(key, change): _map_texts(item, change) for key, item in value.items()}
     if isinstance(value, list | tuple):

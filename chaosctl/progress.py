@@ -1,4 +1,10 @@
-"""Lets slow work say what it is doing. Nothing is shown unless a command asks for it with `reported_to`."""
+"""Lets slow work say what it is doing, without knowing whether or how that is displayed.
+
+    with progress.step("Simulating"):
+        progress.advance("12 of 60 s")      # Shows "Simulating: 12 of 60 s".
+
+Nothing is shown unless a command asks for it with `reported_to`.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

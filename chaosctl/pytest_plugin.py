@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from chaosctl.runner.run import RunResult
+    from chaosctl.runner.result import RunResult
 
-RESULTS = "results"
+RESULTS_FOLDER = "results"
 
 MAX_EVIDENCE_LINES = 12
 
@@ -33,7 +33,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if not config.getoption("--chaos"):
         return None
     is_run = all((collection_path / name).is_file() for name in ("run.json", "experiment.toml"))
-    if is_run or collection_path == config.invocation_params.dir / RESULTS:
+    if is_run or collection_path == config.invocation_params.dir / RESULTS_FOLDER:
         return True
     return None  # False would overrule other plugins.
 
@@ -45,12 +45,10 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "Experimen
     import tomli
 
     try:
-        content = tomli.loads(file_path.read_text(encoding="utf-8"))
+        may_be_experiment = "system" in tomli.loads(file_path.read_text(encoding="utf-8"))
     except (tomli.TOMLDecodeError, UnicodeDecodeError):
-        content = {"system": {}}  # Collect the file anyway, so that its syntax error is reported.
-    if "system" not in content:
-        return None
-    return ExperimentFile.from_parent(parent, path=file_path)
+        may_be_experiment = True  # Collect the file, so that its syntax error is reported.
+    return ExperimentFile.from_parent(parent, path=file_path) if may_be_experiment else None
 
 
 class NotAsExpected(Exception):
@@ -63,7 +61,6 @@ class ExperimentFile(pytest.File):
     def collect(self) -> "Iterator[pytest.Item]":
         """Yield one test per seed. An invalid file is a collection error that lists all diagnostics."""
         from chaosctl.catalogue import catalogue
-        from chaosctl.cli.plans import load_plan
         from chaosctl.errors import BadInput
         from chaosctl.experiment.load import load_file
 
@@ -71,22 +68,28 @@ class ExperimentFile(pytest.File):
             experiment = load_file(self.path, catalogue())
         except BadInput as error:
             raise self.CollectError(str(error)) from None
-        try:
-            load_plan(self.path, seed=0, overrides=(), simulate=True)
-            simulate = True
-        except BadInput:  # If it cannot run on processes either, its tests fail and say why.
-            simulate = False
-        count = self.config.getoption("--chaos-seeds")
-        seeds = range(count) if count else [experiment.seed or 0]
+        simulate = self._can_simulate()
+        seed_count = self.config.getoption("--chaos-seeds")
+        seeds = range(seed_count) if seed_count else [experiment.seed or 0]
         for seed in seeds:
             yield SeedItem.from_parent(self, name=f"seed-{seed}", seed=seed, simulate=simulate)
+
+    def _can_simulate(self) -> bool:
+        from chaosctl.cli.plans import load_plan
+        from chaosctl.errors import BadInput
+
+        try:
+            load_plan(self.path, seed=0, overrides=(), simulate=True)
+        except BadInput:
+            return False  # If it cannot run on processes either, its tests fail and say why.
+        return True
 
 
 class SeedItem(pytest.Item):
     """One seed of an experiment."""
 
-    def __init__(self, *, seed: int, simulate: bool, **others: Any) -> None:
-        super().__init__(**others)
+    def __init__(self, *, seed: int, simulate: bool, **kwargs: Any) -> None:
+        super().__init__(**kwargs)
         self.seed = seed
         self.simulate = simulate
 
@@ -94,9 +97,10 @@ class SeedItem(pytest.Item):
         """Run the seed. Raises NotAsExpected if the result is unexpected or the run cannot be completed."""
         from chaosctl.cli.plans import load_plan
         from chaosctl.errors import ChaosctlError, ExitCode
-        from chaosctl.runner.run import run_in_simulation, run_slow_enough
+        from chaosctl.runner.run import run_in_simulation
+        from chaosctl.runner.slow_motion import run_slow_enough
 
-        results = self.config.invocation_params.dir / RESULTS
+        results = self.config.invocation_params.dir / RESULTS_FOLDER
         try:
             plan = load_plan(self.path, seed=self.seed, overrides=(), simulate=self.simulate)
             result = run_in_simulation(plan, None) if self.simulate else run_slow_enough(plan, results)
@@ -109,14 +113,14 @@ class SeedItem(pytest.Item):
 
     def _failure_report(self, result: "RunResult") -> str:
         """Return the verdict, the first lines of its evidence, and the command that repeats the run."""
-        findings = result.verdict
-        lines = [findings.why, *findings.reasons]
-        for name, check in findings.checks.items():
+        verdict = result.verdict
+        lines = [verdict.why, *verdict.reasons]
+        for name, check in verdict.checks.items():
             if check.valid == "fail":
                 lines += [f"{name}: {check.why}", *(f"    {evidence.text}" for evidence in check.evidence)]
-        verdict = f"{findings.verdict}, expected {findings.expected}"
+        headline = f"{verdict.verdict}, expected {verdict.expected}"
         distinct_lines = dict.fromkeys(lines[:MAX_EVIDENCE_LINES])
-        return "\n".join([verdict, *distinct_lines, f"to repeat: {self.command}"])
+        return "\n".join([headline, *distinct_lines, f"to repeat: {self.command}"])
 
     @property
     def command(self) -> str:

@@ -12,6 +12,7 @@ import msgspec
 
 def printable(text: str, limit: int = 400) -> str:
     """Return untrusted text as one line of at most `limit` characters, with control characters escaped."""
+    # We cut before escaping, because the text may be huge. The extra character lets `shorten` see that it was too long.
     return shorten(escape_controls(text[: limit + 1]), limit)
 
 

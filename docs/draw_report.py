@@ -12,7 +12,8 @@ from pathlib import Path
 
 from chaosctl.cli.plans import load_plan
 from chaosctl.experiment import library
-from chaosctl.history.folder import find_runs, read_run
+from chaosctl.history.run_lookup import find_runs
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports.html import page
 from chaosctl.runner.run import run_in_simulation
 
@@ -24,7 +25,9 @@ WIDTH_PX, HEIGHT_PX = 1100, 1120
 
 def sample() -> str:
     """Return the HTML report of a split brain."""
-    plan = load_plan(library.find("split-brain/two-three-both-serve"), seed=None, overrides=(), simulate=True)
+    plan = load_plan(
+        library.find_experiment("split-brain/two-three-both-serve"), seed=None, overrides=(), simulate=True
+    )
     results = Path("results")
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         run_in_simulation(plan, results)

@@ -17,13 +17,13 @@ import msgspec
 
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.plans import load_plan
-from chaosctl.errors import BadInput, Missing
+from chaosctl.errors import BadInput, MissingRequirement
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
-from chaosctl.history.folder import read_run
 from chaosctl.history.phases import Phases
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports.fault_text import fault_clause
 from chaosctl.runner.machine import check_machine
 from chaosctl.systems.system import load_system
@@ -36,7 +36,7 @@ HEADER = ["experiment", "version", "setting", "fault", "what clients saw", "cont
 
 def findings() -> dict[str, Experiment]:
     """Return the built-in experiments that cite a source."""
-    found = {name: load_file(library.find(name), catalogue()) for name in library.names()}
+    found = {name: load_file(library.find_experiment(name), catalogue()) for name in library.names()}
     return {name: experiment for name, experiment in found.items() if experiment.expect.source}
 
 
@@ -45,7 +45,7 @@ def repeat(name: str, experiment: Experiment) -> list[str] | None:
     report, control_report = _run(name), _run(experiment.expect.control)
     if report is None or control_report is None:
         return None
-    control = load_file(library.find(experiment.expect.control), catalogue())
+    control = load_file(library.find_experiment(experiment.expect.control), catalogue())
     title, _, link = experiment.expect.source.rpartition(" ")
     return [
         f"`{name}`",
@@ -87,7 +87,7 @@ def _options(experiment: Experiment) -> dict[str, Any]:
 def _faults(folder: Path) -> str:
     """Return what the faults of a run did, each kind once."""
     run = read_run(ROOT / folder)
-    clauses = [fault_clause(one.row, run.recording.info.nodes) for one in Phases.of(run.recording).occurrences]
+    clauses = [fault_clause(one.row, run.recording.info.nodes) for one in Phases.of(run.recording).faults]
     return "; ".join(dict.fromkeys(clauses)) or "none"
 
 
@@ -114,8 +114,8 @@ def _missing_software(*names: str) -> str:
     """Return what this machine lacks to run these experiments, or ""."""
     try:
         for name in names:
-            check_machine(load_plan(library.find(name), seed=0, overrides=(), simulate=False))
-    except (Missing, BadInput) as error:  # The files are valid, but an option may need a newer server.
+            check_machine(load_plan(library.find_experiment(name), seed=0, overrides=(), simulate=False))
+    except (MissingRequirement, BadInput) as error:  # The files are valid, but an option may need a newer server.
         return str(error)
     return ""
 

@@ -14,7 +14,7 @@ from typing import Any, get_type_hints
 from pydantic import BaseModel
 
 from chaosctl.catalogue import catalogue, load_fault
-from chaosctl.cli.entries import entries
+from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.docstrings import key_docstrings
 from chaosctl.experiment.values import Duration, duration_text, toml_text
@@ -24,19 +24,19 @@ from chaosctl.reports import document
 DOCS = Path(__file__).parent
 TABLES: dict[str, type[BaseModel]] = {
     "The main table": model.Experiment,
-    "`[system]`": model.System,
-    "`[system.service]`": model.Service,
-    "`[system.service.operations]`": model.Action,
-    "A request of a service": model.Request,
-    "`[network]`": model.Network,
+    "`[system]`": model.SystemTable,
+    "`[system.service]`": model.ServiceTable,
+    "`[system.service.operations]`": model.OperationTable,
+    "A request of a service": model.RequestTable,
+    "`[network]`": model.NetworkTable,
     "`[[network.links]]`": model.LinkRule,
-    "`[disk]`": model.Disk,
-    "`[workload]`": model.Workload,
-    "`[[workload.script]]`": model.Step,
+    "`[disk]`": model.DiskTable,
+    "`[workload]`": model.WorkloadTable,
+    "`[[workload.script]]`": model.ScriptStep,
     "`[[faults]]`": model.FaultTable,
     "`when`": model.When,
     "`match`": model.Match,
-    "`[expect]`": model.Expect,
+    "`[expect]`": model.ExpectTable,
     "`[expect.effects]` and `[expect.pending]`": model.EffectQuery,
     "`[[expect.thresholds]]`": model.Threshold,
 }
@@ -87,7 +87,7 @@ def reference() -> str:
     ):
         lines += [f"## {title}", "", f"| name | meaning |{''.join(f' {column} |' for column in columns)}"]
         lines.append("|---" * (2 + len(columns)) + "|")
-        for row in entries(topic):
+        for row in catalogue_entries(topic):
             cells = (row.name, row.text.partition("\n")[0], *(_cell(getattr(row, column)) for column in columns))
             lines.append(f"| `{cells[0]}` | {' | '.join(cells[1:])} |")
         lines.append("")

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.history.search_documents import label_text
-from chaosctl.reports.words import amount
+from chaosctl.reports.formatting import format_metric
 
 ROOT = Path(__file__).parents[1]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
@@ -104,7 +104,7 @@ def _verdict(column: dict[str, Any]) -> str:
 def _cell(value: dict[str, Any] | None, unit: str) -> str:
     if value is None:
         return "-"
-    text = amount(float(f"{value['median']:.3g}"), unit)
+    text = format_metric(float(f"{value['median']:.3g}"), unit)
     return f">= {text}" if value["at_least"] else text
 
 

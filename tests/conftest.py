@@ -16,10 +16,11 @@ from chaosctl.cli.plans import run_one
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
-from chaosctl.registry import OwnCode
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import RunResult, run_in_simulation
-from chaosctl.verdict.machine import disturbance
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.user_code import UserCode
+from chaosctl.verdict.machine import describe_disturbance
 
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
 # Tests that interrupt a run would then hang.
@@ -56,7 +57,7 @@ verdict = "pass"
 GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "systems": "servers"}
 """The xdist group for the process tests of each folder."""
 
-LANES = {"processes": 2, "servers": 4} if IS_FULL else {}
+LANES = {"processes": 3, "servers": 3} if IS_FULL else {}
 """How many tests of a group run at once, if more than one. `make conformance` runs no simulations beside them."""
 
 
@@ -106,9 +107,13 @@ class Run:
     @property
     def as_expected(self) -> bool:
         """Whether the run ended as its file expects. Skips the test if the machine was too busy to tell."""
-        if self.finished.exit_code == ExitCode.UNKNOWN and (why := disturbance(self.finished.recording)):
-            pytest.skip(why)
+        self.skip_if_machine_was_busy()
         return self.finished.verdict.as_expected
+
+    def skip_if_machine_was_busy(self) -> None:
+        """Skip the test if the delays of this machine left the run without a verdict."""
+        if self.finished.exit_code == ExitCode.UNKNOWN and (why := describe_disturbance(self.finished.recording)):
+            pytest.skip(why)
 
     @property
     def violated(self) -> set[str]:
@@ -200,4 +205,4 @@ def _trusted_files_stay_out_of_the_home_folder(tmp_path_factory):
 @pytest.fixture(autouse=True)
 def _own_code_stays_in_its_test():
     yield
-    OwnCode().activate()
+    UserCode().activate()

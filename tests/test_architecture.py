@@ -18,12 +18,25 @@ from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
 ROOT = Path(__file__).parent.parent
 SOURCE = ROOT / "chaosctl"
 
-IMPORTED_ANYWHERE = {"errors", "registry", "events", "masking", "text", "progress"}
+IMPORTED_ANYWHERE = {
+    "errors",
+    "error_messages",
+    "registry",
+    "user_code",
+    "units",
+    "events",
+    "masking",
+    "text",
+    "progress",
+}
 
 # The packages that each package may import, besides itself and IMPORTED_ANYWHERE.
 ALLOWED_IMPORTS = {
     "errors": set(),
+    "error_messages": set(),
     "registry": set(),
+    "user_code": set(),
+    "units": set(),
     "events": set(),
     "masking": set(),
     "text": set(),
@@ -70,18 +83,21 @@ ALLOWED_IMPORTS["cli"] = ALLOWED_IMPORTS["search"] | {"search", "reports", "cata
 PATTERN_LOADERS = {"chaosctl/runtimes/_supervising.py", "chaosctl/runtimes/simulation.py", "chaosctl/node/__main__.py"}
 """Modules below `patterns` that may use its registry to load a pattern by name."""
 
+MAX_BODY_LINES = 50
+MAX_BROAD_EXCEPTS = 6
+
 pytestmark = pytest.mark.xdist_group("source")  # So that one worker parses it, once.
 
 
 @cache
-def trees() -> dict[Path, ast.Module]:
+def parse_modules() -> dict[Path, ast.Module]:
     """Return every module of chaosctl, parsed."""
     return {path: ast.parse(path.read_text(encoding="utf-8")) for path in sorted(SOURCE.rglob("*.py"))}
 
 
 def nodes_of_type(*types: type[ast.AST]) -> Iterator[tuple[Path, ast.AST]]:
     """Yield every syntax node of these types in chaosctl, with its file."""
-    for path, tree in trees().items():
+    for path, tree in parse_modules().items():
         for node in ast.walk(tree):
             if isinstance(node, types):
                 yield path, node
@@ -103,27 +119,30 @@ def imported_names(tree: ast.Module) -> set[str]:
     return names
 
 
-def imports_of(tree: ast.Module) -> set[str]:
+def imported_packages(tree: ast.Module) -> set[str]:
     """Return the packages of chaosctl that a module imports, wherever in the file."""
     packages = {name.split(".")[1] for name in imported_names(tree) if name.startswith("chaosctl.")}
     return packages - {"__version__"}
 
 
+# Imports.
+
+
 def test_a_module_imports_downwards_only() -> None:
-    wrong = {}
-    for path, tree in trees().items():
+    forbidden_imports = {}
+    for path, tree in parse_modules().items():
         package = path.relative_to(SOURCE).parts[0].removesuffix(".py")
         allowed = ALLOWED_IMPORTS.get(package, set()) | {package} | IMPORTED_ANYWHERE
         if str(path.relative_to(ROOT)) in PATTERN_LOADERS:
             allowed |= {"patterns", "runtimes"}
-        if package in ALLOWED_IMPORTS and not imports_of(tree) <= allowed:
-            wrong[str(path)] = imports_of(tree) - allowed
-    assert not wrong, "these import upwards or sideways"
+        if package in ALLOWED_IMPORTS and not imported_packages(tree) <= allowed:
+            forbidden_imports[str(path)] = imported_packages(tree) - allowed
+    assert not forbidden_imports, "these import upwards or sideways"
 
 
 def test_no_import_cycles() -> None:
     """Imports inside functions and under TYPE_CHECKING count too."""
-    modules = {module_name(path): tree for path, tree in trees().items()}
+    modules = {module_name(path): tree for path, tree in parse_modules().items()}
     graph = TopologicalSorter()
     for importer, tree in modules.items():
         for name in imported_names(tree):
@@ -142,29 +161,29 @@ def called_name(call: ast.Call) -> str:
 
 def test_checks_and_metrics_read_only_events_that_are_reported() -> None:
     """Renaming an event's class must not leave a check that looks for the old name."""
-    read = set()
+    read_events = set()
     for _, call in nodes_of_type(ast.Call):
         if called_name(call) in {"node_events", "events"}:
-            read |= {argument.value for argument in call.args if isinstance(argument, ast.Constant)}
+            read_events |= {argument.value for argument in call.args if isinstance(argument, ast.Constant)}
 
-    reported = {tag_of(AnsweredEarly)}
+    reported_events = {tag_of(AnsweredEarly)}
     for pattern in SHIPPED_PATTERNS:
         roles = load_pattern(pattern).all_role_classes()
-        reported.update(event_names(roles))
+        reported_events.update(event_names(roles))
 
-    assert "prepared" in read
-    assert read <= reported
+    assert "prepared" in read_events
+    assert read_events <= reported_events
 
 
 def test_every_module_has_a_docstring() -> None:
-    assert not [path for path, tree in trees().items() if tree.body and not ast.get_docstring(tree)]
+    assert not [path for path, tree in parse_modules().items() if tree.body and not ast.get_docstring(tree)]
 
 
 def test_function_bodies_have_at_most_fifty_lines() -> None:
     too_long = []
     for path, function in nodes_of_type(ast.FunctionDef, ast.AsyncFunctionDef):
         body_lines = function.end_lineno - function.body[0].lineno + 1
-        if body_lines > 50:
+        if body_lines > MAX_BODY_LINES:
             too_long.append(f"{path}: {function.name}")
     assert not too_long
 
@@ -177,7 +196,7 @@ def test_at_most_six_broad_excepts() -> None:
     """Only packages that call the classes of users may catch every exception."""
     packages = [path.parent.name for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)]
     assert set(packages) <= {"chaosctl", "verdict", "runner", "runtimes", "systems", "adapter"}
-    assert len(packages) <= 6
+    assert len(packages) <= MAX_BROAD_EXCEPTS
 
 
 @pytest.mark.parametrize("name", SHIPPED_PATTERNS)

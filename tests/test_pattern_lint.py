@@ -1,6 +1,8 @@
 """A lint that keeps patterns deterministic: they may use only the API of `chaosctl.node.role`.
 
 Otherwise a pattern could behave differently in the two runtimes, or in two runs with the same seed.
+
+A second lint finds loops that send messages while another handler may change the state that those are built from.
 """
 
 import ast
@@ -9,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-PATTERNS = sorted((Path(__file__).parent.parent / "chaosctl" / "patterns").rglob("*.py"))
+PATTERN_FILES = sorted((Path(__file__).parent.parent / "chaosctl" / "patterns").rglob("*.py"))
 
 FORBIDDEN_MODULES = {
     *("asyncio", "concurrent", "datetime", "io", "multiprocessing", "os", "pathlib", "queue", "random", "secrets"),
@@ -20,20 +22,23 @@ FORBIDDEN_MODULES = {
 FORBIDDEN_BUILTINS = {"open", "hash", "id", "input", "print", "exec", "eval", "__import__", "breakpoint"}
 """Functions that reach out of the node, or differ from process to process."""
 
-SETS = {"set", "frozenset"}
+SET_TYPES = {"set", "frozenset"}
 
 
-def violations(source: str) -> list[str]:
+# The first lint: imports, calls and loops that bypass the runtime.
+
+
+def find_violations(source: str) -> list[str]:
     """Return the forbidden constructs in a pattern's source, as "line: reason"."""
-    found = []
+    reasons = []
     for node in ast.walk(ast.parse(source)):
-        reason = _violation(node)
+        reason = _violation_of(node)
         if reason:
-            found.append(f"{node.lineno}: {reason}")  # type: ignore[attr-defined]
-    return found
+            reasons.append(f"{node.lineno}: {reason}")  # type: ignore[attr-defined]
+    return reasons
 
 
-def _violation(node: ast.AST) -> str:
+def _violation_of(node: ast.AST) -> str | None:
     if isinstance(node, ast.Import | ast.ImportFrom):
         return _violation_of_import(node)
     if isinstance(node, ast.Call):
@@ -43,24 +48,24 @@ def _violation(node: ast.AST) -> str:
         return "goes through a set, whose order differs from process to process: sort it"
     if isinstance(node, ast.ExceptHandler) and _catches_all(node):
         return "catches BaseException: a crash would not end it"
-    return ""
+    return None
 
 
-def _violation_of_import(node: ast.Import | ast.ImportFrom) -> str:
+def _violation_of_import(node: ast.Import | ast.ImportFrom) -> str | None:
     names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else [node.module or ""]
     for name in names:
         top, _, rest = name.partition(".")
         # `from random import Random` is a type for annotations: self.random is one.
-        if top == "random" and isinstance(node, ast.ImportFrom) and [a.name for a in node.names] == ["Random"]:
+        if top == "random" and isinstance(node, ast.ImportFrom) and [alias.name for alias in node.names] == ["Random"]:
             continue
         if top in FORBIDDEN_MODULES:
             return f"imports {name}: use the role's calls"
         if top == "chaosctl" and rest.partition(".")[0] not in {"node", "patterns", "events"}:
             return f"imports {name}: patterns import chaosctl.node and chaosctl.events"
-    return ""
+    return None
 
 
-def _violation_of_call(node: ast.Call) -> str:
+def _violation_of_call(node: ast.Call) -> str | None:
     name = _name_of(node)
     if isinstance(node.func, ast.Name) and name in FORBIDDEN_BUILTINS:
         return f"calls {name}()"
@@ -68,7 +73,7 @@ def _violation_of_call(node: ast.Call) -> str:
         return "makes a cancel scope or shields one: the task would outlive a crash; use self.timeout"
     if isinstance(node.func, ast.Name) and name in {"list", "tuple"} and node.args and _is_set(node.args[0]):
         return "makes a list of a set, whose order differs from process to process: sort it"
-    return ""
+    return None
 
 
 def _name_of(call: ast.Call) -> str:
@@ -80,40 +85,44 @@ def _is_set(node: ast.expr) -> bool:
         return True
     if isinstance(node, ast.BinOp) and isinstance(node.op, ast.BitOr | ast.BitAnd | ast.Sub | ast.BitXor):
         return _is_set(node.left) or _is_set(node.right)
-    return isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in SETS
+    return isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in SET_TYPES
 
 
 def _catches_all(node: ast.ExceptHandler) -> bool:
     return node.type is None or (isinstance(node.type, ast.Name) and node.type.id == "BaseException")
 
 
+# The second lint: state that changes between two sends of a loop.
+
 NODE_ATTRIBUTES = {"node_id", "nodes", "placement", "options", "store", "database", "broker", "random"}
-TERMS = {"ballot", "term", "epoch", "view"}
+"""Attributes that `Role` sets once, and that never change."""
+
+TERM_ATTRIBUTES = {"ballot", "term", "epoch", "view"}
 """Attributes that identify a leader's term."""
 
 
-def racy_sends(source: str, changing: set[str]) -> list[str]:
-    """Find loops that await between sends, and build their messages from attributes in `changing`.
+def find_racy_sends(source: str, mutable_attributes: set[str]) -> list[str]:
+    """Find loops that await between sends, and build their messages from attributes in `mutable_attributes`.
 
     Another handler may start a new ballot during the await. The loop would then send an old command under the new
     ballot. Build the message before the loop, or pass the ballot as an argument.
     """
     races = set()
     for role in _find(ast.parse(source), ast.ClassDef):
-        races.update(_races_in(role, changing - _constant_attributes(role)))
+        races.update(_races_in(role, mutable_attributes - _constant_attributes(role)))
     return [f"{line}: self.{name} may have changed since the loop began" for line, name in sorted(races)]
 
 
-def _races_in(role: ast.ClassDef, changing: set[str]) -> Iterator[tuple[int, str]]:
+def _races_in(role: ast.ClassDef, mutable_attributes: set[str]) -> Iterator[tuple[int, str]]:
     """Yield the line and attribute of each racy message, in a loop or in a method that the loop awaits."""
     methods = {node.name: node for node in role.body if isinstance(node, ast.AsyncFunctionDef)}
     for method in methods.values():
         for loop in _find(method, ast.For):
             awaited = _awaited_attributes(loop)
             if awaited:
-                yield from _uses_in_messages(loop, changing)
+                yield from _uses_in_messages(loop, mutable_attributes)
             for name in awaited & methods.keys():
-                yield from _uses_in_messages(methods[name], changing & TERMS)
+                yield from _uses_in_messages(methods[name], mutable_attributes & TERM_ATTRIBUTES)
 
 
 def _uses_in_messages(tree: ast.AST, attributes: set[str]) -> Iterator[tuple[int, str]]:
@@ -163,15 +172,18 @@ def _find(tree: ast.AST, *types: type[ast.AST]) -> list[ast.AST]:
     return [node for node in ast.walk(tree) if isinstance(node, types)]
 
 
-@pytest.mark.parametrize("folder", sorted({path.parent for path in PATTERNS}), ids=lambda folder: folder.name)
+# The patterns pass both lints, and each lint finds what it should.
+
+
+@pytest.mark.parametrize("folder", sorted({path.parent for path in PATTERN_FILES}), ids=lambda folder: folder.name)
 def test_patterns_have_no_racy_sends(folder: Path) -> None:
-    sources = {path.name: path.read_text() for path in PATTERNS if path.parent == folder}
-    changing = set()
+    sources = {path.name: path.read_text() for path in PATTERN_FILES if path.parent == folder}
+    mutable_attributes = set()
     for source in sources.values():
-        changing |= _assigned_outside(ast.parse(source), {"__init__", "start"})
+        mutable_attributes |= _assigned_outside(ast.parse(source), {"__init__", "start"})
 
     for name, source in sources.items():
-        assert racy_sends(source, changing - NODE_ATTRIBUTES) == [], name
+        assert find_racy_sends(source, mutable_attributes - NODE_ATTRIBUTES) == [], name
 
 
 @pytest.mark.parametrize(
@@ -182,6 +194,7 @@ def test_patterns_have_no_racy_sends(folder: Path) -> None:
         ("for node in self.nodes: await self.send(node, Accept(ballot=ballot, by=self.node_id))", 0),
         ("for node in self.nodes: accepts.append(Accept(ballot=self.ballot))", 0),
     ],
+    ids=["in the loop", "in a method that it awaits", "from a local variable", "without an await"],
 )
 def test_lint_finds_racy_sends(loop: str, count: int) -> None:
     source = f"""
@@ -192,12 +205,12 @@ class Proposer:
     async def propose(self, slot):
         await self.send(slot, Accept(ballot=self.ballot))
 """
-    assert len(racy_sends(source, changing={"ballot"})) == count
+    assert len(find_racy_sends(source, mutable_attributes={"ballot"})) == count
 
 
-@pytest.mark.parametrize("path", PATTERNS, ids=lambda path: f"{path.parent.name}/{path.name}")
+@pytest.mark.parametrize("path", PATTERN_FILES, ids=lambda path: f"{path.parent.name}/{path.name}")
 def test_pattern_uses_only_the_role_api(path: Path) -> None:
-    assert violations(path.read_text()) == []
+    assert find_violations(path.read_text()) == []
 
 
 @pytest.mark.parametrize(
@@ -209,7 +222,7 @@ def test_pattern_uses_only_the_role_api(path: Path) -> None:
         "import random",
         "from random import choice",
         "from uuid import uuid4",
-        "from chaosctl.network.network import Link",
+        "from chaosctl.network.link import Link",
         "open('x')",
         "hash('n1')",
         "with CancelScope(shield=True): pass",
@@ -222,7 +235,7 @@ def test_pattern_uses_only_the_role_api(path: Path) -> None:
     ],
 )
 def test_lint_rejects_forbidden_code(source: str) -> None:
-    assert len(violations(source)) == 1
+    assert len(find_violations(source)) == 1
 
 
 @pytest.mark.parametrize(
@@ -238,4 +251,4 @@ def test_lint_rejects_forbidden_code(source: str) -> None:
     ],
 )
 def test_lint_accepts_harmless_code(source: str) -> None:
-    assert violations(source) == []
+    assert find_violations(source) == []

@@ -1,4 +1,4 @@
-"""Polling for tests that observe other processes."""
+"""Polling for tests that observe other processes, so that they hold on a slow machine without a fixed sleep."""
 
 import time
 from collections.abc import Callable

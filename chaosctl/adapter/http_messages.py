@@ -1,4 +1,8 @@
-"""HTTP/1.1 requests and responses as bytes (RFC 9112), without I/O. httptools does the parsing."""
+"""Encodes HTTP/1.1 requests and decodes responses (RFC 9112), without I/O. httptools does the parsing.
+
+`http_connection.py` sends the bytes of `encode_request`, and feeds what comes back to a `ResponseReader`. A response
+that is malformed, cut short or too large raises ValueError, so that it never counts as the service's answer.
+"""
 
 import re
 import zlib
@@ -14,13 +18,18 @@ MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 GZIP_OR_ZLIB = zlib.MAX_WBITS + 32
 """Makes zlib detect the format from its header."""
 
+ZLIB_ENCODINGS = ("gzip", "x-gzip", "deflate")
+
 UNSUPPORTED_ENCODINGS = ("br", "zstd", "compress")
-"""Other unknown values of Content-Encoding are mistakes such as "utf-8", and leave the body readable."""
+"""Compressions that we cannot undo, so such a response is an error.
+
+Any other value of Content-Encoding is taken for a server's mistake, such as "utf-8", and the body is read as it is.
+"""
 
 METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
 
-_TARGET = re.compile(r"[!-~]+")
-_HEADER = re.compile(r"[!-9;-~]+: [\t -~\x80-\xff]*")
+_VALID_TARGET = re.compile(r"[!-~]+")  # Visible ASCII.
+_VALID_HEADER_LINE = re.compile(r"[!-9;-~]+: [\t -~\x80-\xff]*")  # A name has no colon, and a value no line break.
 
 
 class Response(msgspec.Struct, frozen=True):
@@ -42,7 +51,7 @@ def encode_request(method: str, target: str, headers: Mapping[str, str], body: b
 
     Raises ValueError for a character that HTTP does not allow, such as a line break.
     """
-    if not _TARGET.fullmatch(target):
+    if not _VALID_TARGET.fullmatch(target):
         raise ValueError("the path has a character that must be percent-encoded")
     lines = {name.lower(): _header_line(name, value) for name, value in headers.items()}
     content = body or b""
@@ -53,7 +62,7 @@ def encode_request(method: str, target: str, headers: Mapping[str, str], body: b
 
 
 class ResponseReader:
-    """Collects the response to one request. httptools calls the `on_` methods."""
+    """Collects the response to one request."""
 
     def __init__(self) -> None:
         self.response: Response | None = None
@@ -64,7 +73,7 @@ class ResponseReader:
         # Browsers and curl accept these mistakes of hand-written servers too.
         self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True, lenient_chunked_length=True)
         self._received_bytes = 0
-        self._status = 0  # Until the headers are complete.
+        self._status: int | None = None  # None until the headers are complete.
         self._headers: dict[bytes, str] = {}
         self._cookies: list[str] = []
         self._body = bytearray()
@@ -83,12 +92,20 @@ class ResponseReader:
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.keeps_alive = False
-            if self.response is None:  # Otherwise only surplus bytes are wrong, such as a body after status 204.
+            # If the response is complete already, only the bytes after it are wrong, such as a body after status 204.
+            # The response then counts, but the connection is not used again.
+            if self.response is None:
                 raise ValueError(f"the answer is malformed: {error.__context__ or error}") from error
 
     def close(self) -> None:
-        """Free the buffers at once. The parser refers back to this object, so they would wait for a collection."""
+        """Free the buffers at once.
+
+        This object and its parser refer to each other. Unless we break that cycle, both stay until Python's garbage
+        collector runs.
+        """
         del self._parser
+
+    # The callbacks of httptools
 
     def on_message_begin(self) -> None:
         if self.response is not None:
@@ -109,13 +126,18 @@ class ResponseReader:
         self._body += data
 
     def on_message_complete(self) -> None:
-        if self._status < 200:  # An interim response, such as 100 Continue.
-            self._status = 0
+        if self._status is None or self._status < 200:  # An interim response, such as 100 Continue.
+            self._status = None
             self._headers = {}
             return
         self.keeps_alive = self._parser.should_keep_alive()
-        body = _decompress(bytes(self._body), self._headers.get(b"content-encoding", "").lower())
-        self.response = Response(self._status, body, self._headers.get(b"location"), self._cookies)
+        encoding = self._headers.get(b"content-encoding", "").lower()
+        self.response = Response(
+            status=self._status,
+            body=_decompress(bytes(self._body), encoding),
+            location=self._headers.get(b"location"),
+            cookies=self._cookies,
+        )
 
     def _end_of_stream(self) -> None:
         """Complete a body without a declared length, which ends with its connection (section 6.3).
@@ -131,7 +153,7 @@ class ResponseReader:
 @lru_cache(maxsize=256)  # Most headers are the same in every request.
 def _header_line(name: str, value: str) -> str:
     line = f"{name}: {value}"
-    if not _HEADER.fullmatch(line):
+    if not _VALID_HEADER_LINE.fullmatch(line):
         raise ValueError(f"the header {name.lower()!r} has a character that HTTP does not allow")
     return line
 
@@ -140,10 +162,11 @@ def _decompress(body: bytes, encoding: str) -> bytes:
     """Return a body without its Content-Encoding. Raises ValueError."""
     if body and encoding in UNSUPPORTED_ENCODINGS:
         raise ValueError(f"cannot decompress {encoding}; remove it from the header Accept-Encoding")
-    if not body or encoding not in ("gzip", "x-gzip", "deflate"):
+    if not body or encoding not in ZLIB_ENCODINGS:
         return body
     stream = zlib.decompressobj(GZIP_OR_ZLIB)
     try:
+        # Stop one byte after the limit. That shows that a body is too large, without filling the memory.
         content = stream.decompress(body, MAX_RESPONSE_BYTES + 1)
     except zlib.error as error:
         raise ValueError(f"cannot decompress the body: {error}") from error

@@ -1,4 +1,8 @@
-"""Paths into a JSON response, such as `kvs.0.value|base64`: keys and list indexes, then an optional encoding."""
+"""Selects a value in a JSON response by a path from the experiment file, such as `answer = "kvs.0.value|base64"`.
+
+A path has keys and list indexes, separated by dots, and may end with an encoding. The path above finds 42 in
+`{"kvs": [{"value": "NDI="}]}`. If a path finds nothing, `suggest_path` looks for the one that the user probably meant.
+"""
 
 import json
 import re
@@ -12,16 +16,16 @@ from typing import Any
 from chaosctl.experiment.placeholders import BASE64
 
 ABSENT = object()
-"""The result of `find` for a path that does not exist. None would mean JSON's null."""
+"""The result of `value_at` for a path that does not exist. None would mean JSON's null."""
 
 MAX_CANDIDATES = 200
-"""Paths that `suggest` considers."""
+"""Paths that `suggest_path` considers."""
 
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
 """An integer that fits into 64 bits. With a leading zero, a text is an ID and not a number."""
 
 
-def parse(body: bytes) -> object:
+def parse_body(body: bytes) -> object:
     """Return a body as JSON, or else as text. An empty one is None."""
     try:
         return json.loads(body) if body else None
@@ -29,8 +33,11 @@ def parse(body: bytes) -> object:
         return body.decode(errors="replace").strip()
 
 
-def find(document: Any, path: str) -> object:
-    """Return the value at a path, or ABSENT. The empty path is the whole document."""
+def value_at(document: Any, path: str) -> object:
+    """Return the value at a path, or ABSENT. The empty path is the whole document.
+
+    A text that holds an integer, such as "42", is returned as that integer.
+    """
     dotted, _, encoding = path.partition("|")
     steps = dotted.split(".") if dotted else []
     for step in steps:
@@ -38,26 +45,36 @@ def find(document: Any, path: str) -> object:
             document = document[int(step) if isinstance(document, list) else step]
         except (LookupError, TypeError, ValueError):
             return ABSENT
+
     if encoding and isinstance(document, str):
-        with suppress(ValueError):  # A damaged value is for the checks to see.
-            document = parse(b64decode(document, validate=True))
+        # Text that is no valid base64 stays as it is. The checks then report it as a value that nobody wrote.
+        with suppress(ValueError):
+            document = parse_body(b64decode(document, validate=True))
     if isinstance(document, str) and _INTEGER.fullmatch(document):
         return int(document)  # Many services store numbers as text.
     return document
 
 
-def suggest(document: object, written: str, fits: Callable[[object], bool]) -> str:
-    """Return a hint that names the path most like `written` whose value fits, or "" if none fits."""
+def suggest_path(document: object, wrong_path: str, fits: Callable[[object], bool]) -> str:
+    """Return a hint that names the path most like `wrong_path` whose value fits, or "" if none fits."""
     candidates = list(islice(_all_paths(document), MAX_CANDIDATES))
     candidates += [f"{path}|{BASE64}" for path in candidates]
-    fitting = [path for path in candidates if fits(find(document, path))]
-    if not fitting:
+    fitting_paths = [path for path in candidates if fits(value_at(document, path))]
+    if not fitting_paths:
         return ""
-    likely = max(fitting, key=lambda path: SequenceMatcher(None, written or "value", path).ratio())
-    return f" Did you mean answer = {json.dumps(likely)}?" if likely else " Remove `answer`."
+
+    def similarity(path: str) -> float:
+        # If the user gave no path, prefer one that is called something like "value".
+        return SequenceMatcher(None, wrong_path or "value", path).ratio()
+
+    best_path = max(fitting_paths, key=similarity)
+    if not best_path:  # The whole document fits.
+        return " Remove `answer`."
+    return f" Did you mean answer = {json.dumps(best_path)}?"
 
 
 def _all_paths(document: object, path: str = "") -> Iterator[str]:
+    """Yield the path of a value, and then those of all values inside it."""
     yield path
     if isinstance(document, dict | list):
         children = document.items() if isinstance(document, dict) else enumerate(document)

@@ -1,4 +1,10 @@
-"""Measures how long an operation waits for the service, so that latency can leave out chaosctl's own work."""
+"""Measures how long an operation waits for the service, so that latency can leave out chaosctl's own work.
+
+An adapter, the process that sends a node's operations to a real service, reports this time with each answer:
+
+    build the request | connect | send and wait | decode the answer
+                      |<------ measured ------->|
+"""
 
 import threading
 import time
@@ -15,23 +21,28 @@ class Stopwatch(threading.local):
         self.reset()
 
     def reset(self, waiting_since_ns: int | None = None) -> None:
-        """Begin an operation. If it was queued behind others, `waiting_since_ns` is since when (monotonic clock)."""
-        self._reset_ns = time.monotonic_ns()
-        self._start_ns = waiting_since_ns
-        self._end_ns: int | None = None
+        """Begin to time a new operation.
+
+        If the operation had to wait for a free thread, `waiting_since_ns` is when it arrived, on the monotonic clock.
+        That wait counts too, because the threads were busy with the service's earlier operations.
+        """
+        self._operation_start_ns = time.monotonic_ns()
+        self._first_wait_start_ns = waiting_since_ns
+        self._last_wait_end_ns: int | None = None
 
     def __enter__(self) -> None:
-        if self._start_ns is None:
-            self._start_ns = time.monotonic_ns()
+        if self._first_wait_start_ns is None:
+            self._first_wait_start_ns = time.monotonic_ns()
 
     def __exit__(self, *_exception: object) -> None:
-        self._end_ns = time.monotonic_ns()
+        self._last_wait_end_ns = time.monotonic_ns()
 
     def elapsed_ns(self) -> int:
         """Return the time that the operation has waited."""
-        start_ns = self._start_ns or self._reset_ns
-        end_ns = self._end_ns or time.monotonic_ns()
+        start_ns = self._first_wait_start_ns or self._operation_start_ns
+        end_ns = self._last_wait_end_ns or time.monotonic_ns()
         return end_ns - start_ns
 
 
 STOPWATCH = Stopwatch()
+"""One object for all threads. As a `threading.local`, it keeps separate times for each of them."""

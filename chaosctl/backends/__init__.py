@@ -4,8 +4,8 @@
 """
 
 BACKEND_SERVERS: dict[str, str] = {
-    "postgresql": "chaosctl.backends.postgresql_server:PostgreSqlServer",
-    "mariadb": "chaosctl.backends.mariadb_server:MariaDbServer",
-    "redis": "chaosctl.backends.redis_server:RedisServer",
+    "postgresql": "chaosctl.backends.postgresql_server:PostgreSqlBackend",
+    "mariadb": "chaosctl.backends.mariadb_server:MariaDbBackend",
+    "redis": "chaosctl.backends.redis_server:RedisBackend",
 }
 """Server classes by name. They are separate from the clients, so they can be loaded when a driver is missing."""

@@ -1,15 +1,18 @@
-"""The MariaDB server that stores the rows of a pattern's node, with real fsync."""
+"""Starts the MariaDB server that stores the rows of one node of a pattern, if its `backend` is "mariadb".
+
+Commits are really synced. `mariadb.py` is the client through which the node uses the server.
+"""
 
 from pathlib import Path
 from typing import Any, ClassVar
 
 from chaosctl.linux.programs import find_program
-from chaosctl.linux.users import our_user, run_as
+from chaosctl.linux.users import current_user, run_as
 from chaosctl.systems.mariadb import DRIVERS, PORT, PROGRAMS, SETTINGS, folder_options, install_db
 from chaosctl.systems.system import System
 
 
-class MariaDbServer(System):
+class MariaDbBackend(System):
     """A private server that listens only on a Unix socket."""
 
     programs: ClassVar[dict[str, str]] = PROGRAMS
@@ -18,12 +21,13 @@ class MariaDbServer(System):
 
     def start(self) -> list[list[str]]:
         folder = Path(self.node.folder)
-        if not (folder / "mysql").exists():
-            install_db(folder, "--auth-root-authentication-method=socket", f"--auth-root-socket-user={our_user()}")
+        if not (folder / "mysql").exists():  # The first start: MariaDB's own database does not exist yet.
+            # Let the current user log in without a password. The Unix socket tells the server who connects.
+            install_db(folder, "--auth-root-authentication-method=socket", f"--auth-root-socket-user={current_user()}")
         arguments = ["--skip-networking", f"--socket={self.node.listen(PORT)}", *SETTINGS]
         return [[*run_as("mysql"), find_program("mariadbd"), *folder_options(folder), *arguments]]
 
     def connect(self) -> Any:
-        from chaosctl.backends.mariadb import MariaDb  # noqa: PLC0415 - an optional dependency.
+        from chaosctl.backends.mariadb import MariaDbDialect  # noqa: PLC0415 - an optional dependency.
 
-        return MariaDb(self.node.listen(PORT), "chaosctl runner").connect()
+        return MariaDbDialect(self.node.listen(PORT), "chaosctl runner").connect()

@@ -1,43 +1,46 @@
-"""The PostgreSQL server that stores the rows of a pattern's node, with real fsync."""
+"""Starts the PostgreSQL server that stores the rows of one node of a pattern, if its `backend` is "postgresql".
+
+Commits are really synced. `postgresql.py` is the client through which the node uses the server.
+"""
 
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
-from chaosctl.linux.users import our_user, run_as
-from chaosctl.systems.postgresql import initdb, server_command
+from chaosctl.linux.users import current_user, run_as
+from chaosctl.systems.postgresql import PORT, PostgreSql, initdb, server_command
 from chaosctl.systems.system import System
 
-PORT = 5432
-
-MAX_PREPARED = 50
-"""Prepared transactions at a time. PostgreSQL's default of 0 disables PREPARE TRANSACTION."""
+MAX_PREPARED_TRANSACTIONS = 50
+"""PostgreSQL's default of 0 disables PREPARE TRANSACTION."""
 
 SETTINGS = {
-    "listen_addresses": "",
-    "max_prepared_transactions": str(MAX_PREPARED),
+    "listen_addresses": "",  # No TCP.
+    "max_prepared_transactions": str(MAX_PREPARED_TRANSACTIONS),
     "fsync": "on",
     "synchronous_commit": "on",
 }
+
 PG_HBA_CONF = "local all postgres peer map=chaosctl\n"
+"""Admits the users of this machine that pg_ident.conf lists under "chaosctl", as the role postgres."""
 
 
-class PostgreSqlServer(System):
+class PostgreSqlBackend(System):
     """A private server that listens only on a Unix socket."""
 
-    programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
-    drivers: ClassVar[dict[str, str]] = {"psycopg": "'psycopg[binary]'"}
+    programs = PostgreSql.programs
+    drivers = PostgreSql.drivers
     ports = (PORT,)
 
     def start(self) -> list[list[str]]:
         folder = Path(self.node.folder)
-        if not (folder / "PG_VERSION").exists():
+        if not (folder / "PG_VERSION").exists():  # The first start: `initdb` has not written this file yet.
             initdb(folder)
             (folder / "pg_hba.conf").write_text(PG_HBA_CONF, encoding="utf-8")
-            (folder / "pg_ident.conf").write_text(f"chaosctl {our_user()} postgres\n", encoding="utf-8")
+            (folder / "pg_ident.conf").write_text(f"chaosctl {current_user()} postgres\n", encoding="utf-8")
         settings = SETTINGS | {"unix_socket_directories": self.node.listen(PORT)}
         return [[*run_as("postgres"), *server_command(folder, settings)]]
 
     def connect(self) -> Any:
-        from chaosctl.backends.postgresql import PostgreSql  # noqa: PLC0415 - an optional dependency.
+        from chaosctl.backends.postgresql import PostgreSqlDialect  # noqa: PLC0415 - an optional dependency.
 
-        return PostgreSql(self.node.listen(PORT), "chaosctl runner").connect()
+        return PostgreSqlDialect(self.node.listen(PORT), "chaosctl runner").connect()

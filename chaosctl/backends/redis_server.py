@@ -13,13 +13,13 @@ from chaosctl.systems.system import Options, System
 
 PORT = 6379
 
-APPEND_ONLY: dict[BrokerSync, tuple[str, ...]] = {
+PERSISTENCE_FLAGS: dict[BrokerSync, tuple[str, ...]] = {
     "default": ("--appendonly", "no"),
     "everysec": ("--appendonly", "yes", "--appendfsync", "everysec"),
     "always": ("--appendonly", "yes", "--appendfsync", "always"),
 }
 
-PROMISES: dict[BrokerSync, str] = {
+DURABILITY_PROMISES: dict[BrokerSync, str] = {
     "default": "snapshots alone (RDB): acknowledged from memory",
     "everysec": "append-only file: written before it is acknowledged, fsync every second",
     "always": "append-only file: written, with an fsync, before it is acknowledged",
@@ -33,7 +33,7 @@ class RedisOptions(Options, frozen=True):
     sync: BrokerSync = "default"
 
 
-class RedisServer(System):
+class RedisBackend(System):
     """A server shared by all nodes. Its address is the folder that contains its Unix socket."""
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
@@ -43,12 +43,14 @@ class RedisServer(System):
     options: RedisOptions
 
     def start(self) -> list[list[str]]:
-        from chaosctl.backends.redis import SOCKET  # noqa: PLC0415 - an optional dependency.
+        from chaosctl.backends.redis import SOCKET_FILE  # noqa: PLC0415 - an optional dependency.
 
         folder = Path(self.node.folder)
         folder.mkdir(parents=True, mode=0o700, exist_ok=True)
-        arguments = ["--port", "0", "--unixsocket", SOCKET, "--unixsocketperm", "700", "--dir", str(folder)]
-        return [[find_program("redis-server"), *arguments, *APPEND_ONLY[self.options.sync], "--logfile", "/dev/stderr"]]
+        # SOCKET_FILE is a relative path, so Redis creates the socket in the folder that --dir names.
+        socket_flags = ["--port", "0", "--unixsocket", SOCKET_FILE, "--unixsocketperm", "700"]  # Port 0: no TCP.
+        storage_flags = ["--dir", str(folder), *PERSISTENCE_FLAGS[self.options.sync]]
+        return [[find_program("redis-server"), *socket_flags, *storage_flags, "--logfile", "/dev/stderr"]]
 
     def connect(self) -> Any:
         from chaosctl.backends.redis import RedisStreams  # noqa: PLC0415 - as above.

@@ -1,9 +1,16 @@
-"""Connects a node's roles to the database server and the message broker that the runner has started."""
+"""Connects a node's roles to the database server and the message broker that the runner has started.
+
+A node process gets their addresses in its `Settings`. The roles see the same interfaces as with embedded storage, so a
+pattern runs unchanged on PostgreSQL, MariaDB or Redis.
+
+An `Incarnation` is one life of a node, from a start to the next crash. Each gets new stores, databases and brokers. The
+*broker role* is the role that keeps its own keys in the message broker, if the pattern has one.
+"""
 
 from chaosctl.backends.connection import ServerLink
 from chaosctl.backends.sql import SqlDatabase
-from chaosctl.node.calls import Backends, BackendStore, Incarnation
 from chaosctl.node.host import Settings
+from chaosctl.node.incarnation import Backends, BackendStore, Incarnation
 from chaosctl.node.role import Database, MessageBroker
 
 
@@ -38,4 +45,7 @@ class ServerBackends(Backends):
 
     def disconnect(self, *, heal: bool) -> None:
         """Cut the link to the database server, or heal it."""
-        self._link.cut(heal=heal)
+        if heal:
+            self._link.heal()
+        else:
+            self._link.cut()

@@ -1,36 +1,34 @@
 """A role's `Database` on a real SQL server, for any `Dialect`.
 
-The hard part is durable events. Checks must see such an event exactly if the server made its change durable, even if
-the node crashes in between:
+The hard part is *durable events*, with which a role reports a change, such as "committed". The checks must see such an
+event if and only if the server has made the change durable. That must hold even if the node crashes between the commit
+and the report. So the event is *held* back, and stored until it has been sent:
 
-- A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards,
-  by the next incarnation if necessary.
-- The steps of two-phase commit cannot do that. Their events first go to an intent log in the node's own store.
+- A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
+  restart if necessary.
+- The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
+  `IntentLog`.
 
-Until it is sent, such an event is *held*. A `gid` is the global ID of a transaction in two-phase commit, which is
-*in doubt* from PREPARE until its commit or rollback. A `point` names a step, so that a fault can crash the node just
-before or after it. `then` is the role's callback that emits the events of the step.
+A `gid` is the global ID of a transaction in two-phase commit. A `point` names a step, so that a fault can crash the
+node just before or after it.
 """
 
-from collections.abc import AsyncIterator, Callable, Container, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, TypeVar
 
 import trio
 
-from chaosctl.backends.connection import Connection, ConnectionLost, Dialect, Pool, Refused, ServerLink, load_dialect
-from chaosctl.node.calls import Incarnation
+from chaosctl.backends.connection import Connection, ConnectionLost, Pool, ServerLink
+from chaosctl.backends.dialect import Dialect, StatementRejected, load_dialect
+from chaosctl.backends.intent_log import IntentLog, Step
 from chaosctl.node.database import LocalTransaction
-from chaosctl.node.events import EVENT_PREFIX, EventBuffer, Events, HeldEvent
+from chaosctl.node.events import EVENT_PREFIX, EventBuffer, HeldEvent
+from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point
-from chaosctl.node.role import Then
-from chaosctl.node.store import NodeStore
-from chaosctl.node.wire import encode, value_decoder
-
-Step = Literal["prepared", "committed", "aborted"]
-
+from chaosctl.node.role import WriteCallback
 
 T = TypeVar("T")
 
@@ -53,23 +51,25 @@ class SqlDatabase:
         self._clock = incarnation.clock
         self._role = role
         self._lock_timeout = lock_timeout
-        self._intents = _IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
-        self._prepared: dict[str, None] = {}  # An ordered set of gids.
-        self._maybe_prepared: set[str] = set()  # The subset whose PREPARE got no answer.
-        self._busy: dict[str, trio.Event] = {}  # Gids with a statement in progress.
+        self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
+
+        self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
+        self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
+        self._busy_gids: dict[str, trio.Event] = {}  # Each is set when the statement in progress ends.
         self._sent_event_keys: list[str] = []  # The next commit deletes these rows.
-        self._transaction_pool = Pool(self.dialect, MAX_TRANSACTIONS, link)
-        self._finisher_pool = Pool(self.dialect, MAX_FINISHERS, link)
+
+        self._transaction_pool = Pool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
+        self._finisher_pool = Pool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
 
     async def open(self) -> None:
         """Wait for the server, load the in-doubt transactions, and send the events that a crash held back."""
         await self._kill_other_connections()  # The first call also creates the table.
-        in_doubt, _ = await self._finisher_pool.call_until_answered(self.dialect.in_doubt)
-        self._prepared = dict.fromkeys(in_doubt)
+        in_doubt = await self._finisher_pool.call_until_answered(self.dialect.in_doubt)
+        self._in_doubt = dict.fromkeys(in_doubt.value)
 
         event_rows = await self._read_event_rows()
         self._events.send_held(sorted(event_rows.items()))
-        await self._intents.recover(self._prepared)
+        await self._intent_log.recover(self._in_doubt)
         self._sent_event_keys.extend(event_rows)
 
     @asynccontextmanager
@@ -88,30 +88,38 @@ class SqlDatabase:
                 await self._roll_back(transaction)
         await self._points.reach(crash_point.post)
 
-    async def commit_prepared(self, gid: str, point: str = "commit-prepared", then: Then | None = None) -> bool:
+    async def commit_prepared(
+        self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
+    ) -> bool:
         return await self._finish(gid, Point.of(self._role, point), then, commits=True)
 
-    async def rollback_prepared(self, gid: str, point: str = "rollback-prepared", then: Then | None = None) -> bool:
+    async def rollback_prepared(
+        self, gid: str, point: str = "rollback-prepared", then: WriteCallback | None = None
+    ) -> bool:
         return await self._finish(gid, Point.of(self._role, point), then, commits=False)
 
     def prepared(self) -> list[str]:
-        """Return the gids in doubt here, oldest first."""
-        return [gid for gid in self._prepared if gid not in self._busy]
+        """Return the gids that are in doubt here (prepared, but not yet committed or rolled back), oldest first.
 
-    async def prepare(self, transaction: "SqlTransaction", point: str, then: Then | None) -> None:
+        A gid whose commit or rollback is already running is left out.
+        """
+        return [gid for gid in self._in_doubt if gid not in self._busy_gids]
+
+    async def prepare(self, transaction: "SqlTransaction", point: str, then: WriteCallback | None) -> None:
         """Make a transaction durable but undecided. Raises RpcError if that fails or the outcome is unknown."""
         gid = transaction.gid
         crash_point = Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
         await self._points.reach(crash_point.pre)
-        if gid in self._prepared or gid in self._busy:
+        if gid in self._in_doubt or gid in self._busy_gids:
             raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
 
         with self._marked_busy(gid):
-            held = await self._intents.record("prepared", gid, then)
+            held = await self._intent_log.record("prepared", gid, then)
             await self.call(transaction, self.dialect.put, transaction.writes)
             await self._send_prepare(transaction, gid, held)
             transaction.is_over = True
+            # MariaDB lets another connection finish the transaction only after this one has closed.
             is_usable = not self.dialect.ties_prepared_to_connection
             self._transaction_pool.release(transaction.connection, is_usable=is_usable)
             await self._store.sync()
@@ -121,38 +129,13 @@ class SqlDatabase:
         """Call a dialect method within a transaction. Raises RpcError if the server refuses or is unreachable."""
         try:
             return await transaction.connection.call(function, *arguments)
-        except Refused as refusal:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(refusal)) from refusal
+        except StatementRejected as rejection:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
         except ConnectionLost as lost:
             transaction.connection.abandon()
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
 
-    @contextmanager
-    def _marked_busy(self, gid: str) -> Iterator[None]:
-        """Make a commit or rollback of this gid wait until the block ends."""
-        done = self._busy[gid] = trio.Event()
-        try:
-            yield
-        finally:
-            del self._busy[gid]
-            done.set()
-
-    async def _send_prepare(self, transaction: "SqlTransaction", gid: str, held: list[HeldEvent]) -> None:
-        """Run PREPARE and send its events. Without an answer the gid counts as in doubt, so it is resolved later."""
-        is_outcome_known = False
-        try:
-            await self.call(transaction, self.dialect.prepare, gid)
-            self._prepared[gid] = None
-            self._events.send_held(held)
-            is_outcome_known = True
-        except RpcError as refusal:
-            is_outcome_known = isinstance(refusal.__cause__, Refused)
-            raise
-        finally:
-            if not is_outcome_known:
-                self._prepared[gid] = None
-                self._maybe_prepared.add(gid)
-            self._intents.forget("prepared", gid)
+    # Plain transactions
 
     async def _begin(self, gid: str | None) -> Connection:
         lock_timeout_s = self._clock.true_seconds(self._lock_timeout)
@@ -162,13 +145,18 @@ class SqlDatabase:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
 
     async def _commit(self, transaction: "SqlTransaction") -> None:
-        """Commit the writes and events. A read-only transaction rolls back instead, which removes its placeholders."""
+        """Commit the writes and the held events.
+
+        If there are none, return without ending the transaction, so that the caller rolls it back. That removes the
+        placeholder rows which the dialect has inserted to lock missing keys.
+        """
         held = list(transaction.held.lines)
         if not transaction.writes and not held:
             return
 
         event_rows = dict(held)
-        deletions = dict.fromkeys(self._sent_event_keys)  # Writing None deletes a row.
+        # The events of earlier commits have been sent, so this commit removes their rows. Writing None deletes a row.
+        deletions = dict.fromkeys(self._sent_event_keys)
         self._sent_event_keys = []
         await self.call(transaction, self.dialect.put, {**transaction.writes, **event_rows, **deletions})
         await self._send_commit(transaction, event_keys=list(event_rows))
@@ -201,11 +189,11 @@ class SqlDatabase:
 
     async def _kill_other_connections(self) -> None:
         """End this role's other connections on the server, so that none of their statements takes effect later."""
-        await self._finisher_pool.call_until_answered(self.dialect.open)
+        await self._finisher_pool.call_until_answered(self.dialect.take_over)
 
     async def _read_event_rows(self) -> dict[str, bytes]:
-        rows, _ = await self._finisher_pool.call_until_answered(self.dialect.scan, EVENT_PREFIX)
-        return rows
+        answer = await self._finisher_pool.call_until_answered(self.dialect.scan, EVENT_PREFIX)
+        return answer.value
 
     async def _roll_back(self, transaction: "SqlTransaction") -> None:
         transaction.is_over = True
@@ -219,35 +207,71 @@ class SqlDatabase:
         finally:
             self._transaction_pool.release(connection, is_usable=not was_lost and not connection.is_abandoned)
 
-    async def _finish(self, gid: str, crash_point: Point, then: Then | None, *, commits: bool) -> bool:
+    # Two-phase commit
+
+    @contextmanager
+    def _marked_busy(self, gid: str) -> Iterator[None]:
+        """Make a commit or rollback of this gid wait until the block ends."""
+        done = self._busy_gids[gid] = trio.Event()
+        try:
+            yield
+        finally:
+            del self._busy_gids[gid]
+            done.set()
+
+    async def _send_prepare(self, transaction: "SqlTransaction", gid: str, held: list[HeldEvent]) -> None:
+        """Run PREPARE and send its events.
+
+        If the server rejects the statement, nothing is prepared. After a lost connection or a cancellation, the
+        transaction may be prepared and hold locks. So the gid then counts as in doubt, and the role will finish it
+        later.
+        """
+        is_outcome_known = False
+        try:
+            await self.call(transaction, self.dialect.prepare, gid)
+            self._in_doubt[gid] = None
+            self._events.send_held(held)
+            is_outcome_known = True
+        except RpcError as error:
+            is_outcome_known = isinstance(error.__cause__, StatementRejected)
+            raise
+        finally:
+            if not is_outcome_known:
+                self._in_doubt[gid] = None
+                self._unconfirmed_prepares.add(gid)
+            self._intent_log.forget("prepared", gid)
+
+    async def _finish(self, gid: str, crash_point: Point, then: WriteCallback | None, *, commits: bool) -> bool:
         """Commit or roll back a prepared transaction. Return False if `gid` is not in doubt here."""
         await self._points.reach(crash_point.pre)
-        while gid in self._busy:
-            await self._busy[gid].wait()
-        is_known = gid in self._prepared
-        if is_known:
+        while gid in self._busy_gids:
+            await self._busy_gids[gid].wait()
+        is_in_doubt = gid in self._in_doubt
+        if is_in_doubt:
             with self._marked_busy(gid):
                 await self._apply_decision(gid, then, commits=commits)
         await self._points.reach(crash_point.post)
-        return is_known
+        return is_in_doubt
 
-    async def _apply_decision(self, gid: str, then: Then | None, *, commits: bool) -> None:
+    async def _apply_decision(self, gid: str, then: WriteCallback | None, *, commits: bool) -> None:
         """Finish a prepared transaction and send its events, unless another client has already finished it."""
         step: Step = "committed" if commits else "aborted"
-        held = await self._intents.record(step, gid, then)
+        held = await self._intent_log.record(step, gid, then)
 
-        may_be_unprepared = gid in self._maybe_prepared
+        may_be_unprepared = gid in self._unconfirmed_prepares
         if may_be_unprepared:
             await self._kill_other_connections()  # Its PREPARE may still be running.
         finish = partial(self.dialect.finish, commits=commits)
-        was_prepared, was_lost = await self._finisher_pool.call_until_answered(finish, gid)
-        self._prepared.pop(gid, None)
-        self._maybe_prepared.discard(gid)
+        was_finished_now, was_repeated = await self._finisher_pool.call_until_answered(finish, gid)
+        self._in_doubt.pop(gid, None)
+        self._unconfirmed_prepares.discard(gid)
 
-        # After a lost connection, our own earlier attempt may have finished it, if it was ever prepared.
-        if was_prepared or (was_lost and not may_be_unprepared):
+        # If the server did not know the gid, the events are usually not ours to send. The exception is a repeated call:
+        # our first attempt may have finished the transaction and lost only the answer. But if PREPARE was never
+        # confirmed, the transaction may never have existed, and we report nothing.
+        if was_finished_now or (was_repeated and not may_be_unprepared):
             self._events.send_held(held)
-        self._intents.forget(step, gid)
+        self._intent_log.forget(step, gid)
         await self._store.sync()
 
 
@@ -265,52 +289,10 @@ class SqlTransaction(LocalTransaction):
     async def lock(self, key: str) -> None:
         """Lock a row until the transaction ends; raises LockTimeout after the database's lock timeout."""
         if key not in self._locked_rows:
-            self._locked_rows[key] = await self._call(self._dialect.get, key)
+            self._locked_rows[key] = await self._call(self._dialect.lock_and_get, key)
 
     def locked_row(self, key: str) -> bytes | None:
         return self._locked_rows[key]
 
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
         return await self._call(self._dialect.scan, prefix)
-
-
-class _IntentLog:
-    """Keeps the events of a two-phase commit step until the server has taken that step.
-
-    Without it, a crash between the step and its event would make a correct pattern fail its checks.
-    """
-
-    def __init__(self, store: NodeStore, events: Events, prefix: str) -> None:
-        self._store = store
-        self._events = events
-        self._prefix = prefix
-
-    async def record(self, step: Step, gid: str, then: Then | None) -> list[HeldEvent]:
-        """Call `then`, store the events that it emits durably, and return them unsent."""
-        held = EventBuffer()
-        if then is not None:
-            with self._events.holding(held):
-                then()
-        if held.lines:
-            self._store.write(self._key(step, gid), encode(held.lines))
-            await self._store.sync()
-        return held.lines
-
-    def forget(self, step: Step, gid: str) -> None:
-        """Delete an entry at the next sync."""
-        self._store.write(self._key(step, gid), None)
-
-    async def recover(self, prepared: Container[str]) -> None:
-        """After a restart, send the events of the steps that the server took, and discard the others."""
-        for key in sorted(key for key in self._store.memory if key.startswith(self._prefix)):
-            step, _, gid = key.removeprefix(self._prefix).partition("/")
-            # PREPARE adds a gid to the server's list, and a commit or rollback removes it.
-            was_taken = gid in prepared if step == "prepared" else gid not in prepared
-            if was_taken:
-                decode = value_decoder(list[HeldEvent])
-                self._events.send_held(decode(self._store.memory[key]))
-            self._store.write(key, None)
-        await self._store.sync()
-
-    def _key(self, step: Step, gid: str) -> str:
-        return f"{self._prefix}{step}/{gid}"

@@ -1,13 +1,16 @@
 """Checks for one replicated account: acknowledged entries survive, answers are consistent, and no money is paid twice.
 
 An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `place`, the number
-of entries so far. The final *statement* lists all entries in order. If that order fits every answer and real time, it
-is a linearization (M. Herlihy, J. Wing, "Linearizability", 1990), so no search is needed.
+of entries so far. At the end of the run, clients ask each node for its *final statement*, which lists all entries in
+order. If that order fits every answer and real time, it is a linearization (M. Herlihy, J. Wing, "Linearizability",
+1990). So these checks need not search for an order.
 
 For example, with an opening balance of 100:
 
     deposit 10    balance 110, place 1
     deposit 5     balance 105, place 1    violation: the statement [+10, +5] has 110 at place 1
+
+One check, `acknowledged-copied`, reads the nodes' reports of what they have saved instead of the statement.
 """
 
 from collections import defaultdict, deque
@@ -15,13 +18,13 @@ from collections.abc import Iterator
 from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
-from chaosctl.checkers.check import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
-from chaosctl.history.calls import Call, answered, calls_of
+from chaosctl.checkers.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
+from chaosctl.history.calls import Call, calls_of, successful_calls
 from chaosctl.history.event_types.consensus import Ballot
 from chaosctl.history.event_types.storage import Discarded, EntriesSaved
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import not_applicable, too_few
+from chaosctl.verdict.advice import not_applicable, too_few_operations
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
 
 ENTRY_OPERATIONS = ("deposit", "withdraw")
@@ -38,21 +41,15 @@ class AcknowledgedKept:
         statements = _final_statements(recording)
         acknowledged = _acknowledged_entries(recording)
         if not statements:
-            return too_few(recording, "No client received a final statement.")
+            return too_few_operations(recording, "No client received a final statement.")
         if not acknowledged:
-            return too_few(recording, "No deposit or withdrawal was acknowledged.")
+            return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
+
         for statement in statements:
             listed = set(statement.entries)
-            if lost := [call for call in acknowledged if _entry_of(call) not in listed]:
-                entries = "entry is" if len(lost) == 1 else "entries are"
-                return violated(
-                    f"{len(lost)} acknowledged account {entries} missing from the final statement.",
-                    *map(_acknowledgement, lost[:MAX_SHOWN_LOST_ENTRIES]),
-                    *_discard_evidence(recording, _entry_of(lost[0])),
-                    statement.evidence(),
-                    lost=len(lost),
-                    acknowledged=len(acknowledged),
-                )
+            lost = [call for call in acknowledged if _entry_of(call) not in listed]
+            if lost:
+                return _report_lost_entries(recording, statement, lost, len(acknowledged))
         return passed("The final statement lists all acknowledged entries.", acknowledged=len(acknowledged))
 
 
@@ -67,19 +64,21 @@ class AcknowledgedCopied:
     def judge(self, recording: Recording) -> CheckResult:
         acknowledged = _acknowledged_entries(recording)
         if not acknowledged:
-            return too_few(recording, "No deposit or withdrawal was acknowledged.")
-        needed = _required_replicas(recording)
+            return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
+
+        required = _required_replicas(recording)
         saves = deque(events_of(recording, EntriesSaved))
-        saved: defaultdict[Ballot, dict[str, int]] = defaultdict(dict)  # Number of entries, by ballot and node.
+        # Replay the saves up to each acknowledgement, to see what the nodes had on disk at that moment.
+        saved_counts: _SavedCounts = defaultdict(dict)
         for call in sorted(acknowledged, key=lambda call: call.last.time):
             while saves and saves[0].time <= call.last.time:
                 save = saves.popleft()
-                saved[save.ballot][save.node] = save.count
-            replicas = _count_replicas(saved, _place(call))
-            if replicas < needed:
+                saved_counts[save.ballot][save.node] = save.count
+            replicas = _count_replicas(saved_counts, _place(call))
+            if replicas < required:
                 nodes = count_text(replicas, "node")
                 why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had saved it."
-                return violated(why, _acknowledgement(call))
+                return violated(why, _acknowledgement_evidence(call))
         return passed("Enough nodes had saved every acknowledged entry.", acknowledged=len(acknowledged))
 
 
@@ -92,17 +91,18 @@ class StatementOrder:
         opening = recording.info.int_option("opening")
         statements = _final_statements(recording)
         if not statements:
-            return too_few(recording, "No client received a final statement.")
+            return too_few_operations(recording, "No client received a final statement.")
         if opening is None:
-            return too_few(recording, "The opening balance is not declared.")
+            return too_few_operations(recording, "The opening balance is not declared.")
+
         longest = max(statements, key=lambda statement: len(statement.entries))
-        problems = [
-            *_inconsistent_statements(statements, longest),
-            *_inconsistent_answers(recording, longest, opening),
-            *_refused_but_listed(recording, longest),
+        violations = [
+            *_find_inconsistent_statements(statements, longest),
+            *_find_inconsistent_answers(recording, longest, opening),
+            *_find_refused_but_listed(recording, longest),
         ]
-        if problems:
-            return violated(problems[0].why, *problems[0].evidence, problems=len(problems))
+        if violations:
+            return violated(violations[0].why, *violations[0].evidence, problems=len(violations))
         return passed("The final statement matches every answer.", entries=len(longest.entries))
 
 
@@ -116,129 +116,45 @@ class NeverOverdrawn:
         opening = recording.info.int_option("opening")
         if opening is None:
             return not_applicable(recording, "The opening balance is not declared.")
+
+        # Count in the system's favour: a deposit without an answer may have arrived, a withdrawal may not have.
         deposits = [call for call in calls_of(recording, "deposit") if call.outcome != "fail"]
-        withdrawals = sorted(answered(recording, "withdraw"), key=lambda call: call.last.time)
+        withdrawals = sorted(successful_calls(recording, "withdraw"), key=lambda call: call.last.time)
         available = opening + sum(map(_amount, deposits))
         withdrawn = sum(map(_amount, withdrawals))
         if withdrawn <= available:
             return passed("Clients withdrew no more than the account held.", withdrawn=withdrawn, available=available)
-        totals = accumulate(map(_amount, withdrawals))
+
+        running_totals = accumulate(map(_amount, withdrawals))
         uncovered = [
             operation_evidence(call.last, f"{call.last.node} paid {_entry_text(call)}: {_amount(call)}")
-            for call, total in zip(withdrawals, totals, strict=True)
+            for call, total in zip(withdrawals, running_totals, strict=True)
             if total > available
         ]
         why = f"Clients withdrew {withdrawn}, but opening balance and deposits add up to only {available}."
         return violated(why, *uncovered[:MAX_EXAMPLES], withdrawn=withdrawn, available=available)
 
 
+# Entries and statements.
+
+
 class _Entry(NamedTuple):
+    """A deposit or a withdrawal."""
+
     number: int
     change: int
     """Negative for a withdrawal."""
 
 
 class _Statement(NamedTuple):
+    """A node's final list of all entries, in order."""
+
     call: Call
     entries: list[_Entry]
 
     def evidence(self) -> Evidence:
         text = f"{self.call.last.node} returned the final statement with {_entries_text(len(self.entries))}"
         return operation_evidence(self.call.last, text)
-
-
-def _final_statements(recording: Recording) -> list[_Statement]:
-    return [
-        _Statement(call, [_Entry(int(number), int(change)) for number, change in call.result])
-        for call in answered(recording, "statement", final=True)
-    ]
-
-
-def _acknowledged_entries(recording: Recording) -> list[Call]:
-    return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
-
-
-def _count_replicas(saved: dict[Ballot, dict[str, int]], place: int) -> int:
-    """Return the most nodes that have saved the entry at `place` under the same ballot, that is, for one leader."""
-    most = 0
-    for entries_by_node in saved.values():
-        replicas = sum(entries >= place for entries in entries_by_node.values())
-        most = max(most, replicas)
-    return most
-
-
-def _required_replicas(recording: Recording) -> int:
-    if recording.info.options.get("rule") == "none":
-        return 1
-    return (len(recording.info.nodes) + 1) // 2  # Half of the nodes are enough if they include the tie-breaker.
-
-
-def _inconsistent_statements(statements: list[_Statement], longest: _Statement) -> Iterator[CheckResult]:
-    """Find statements that are not a prefix of the longest one, or that repeat an entry."""
-    for statement in statements:
-        if statement.entries != longest.entries[: len(statement.entries)]:
-            yield violated("The final statements of two nodes differ.", statement.evidence(), longest.evidence())
-        if len({entry.number for entry in statement.entries}) < len(statement.entries):
-            yield violated("The final statement lists an entry twice.", statement.evidence())
-
-
-def _inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
-    """Find answers with a balance that the statement contradicts, or with a place that real time contradicts."""
-    balances = list(accumulate((entry.change for entry in statement.entries), initial=opening))
-    answers = _acknowledged_entries(recording) + answered(recording, "balance")
-    advances: list[Call] = []  # The answers that had a higher place than all before them.
-    for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
-        yield from _wrong_balance(call, balances, statement)
-        yield from _stale_place(call, advances)
-        if not advances or _place(call) > _place(advances[-1]):
-            advances.append(call)
-
-
-def _wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
-    """Compare an answer with `balances`, which has the statement's balance at each place."""
-    place = _place(call)
-    balance = int(call.result["balance"])
-    if place >= len(balances):
-        truth = f"ends with entry {len(balances) - 1}"
-    elif balances[place] != balance:
-        truth = f"gives {balances[place]}"
-    else:
-        return
-    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {truth}."
-    yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
-
-
-def _stale_place(call: Call, advances: list[Call]) -> Iterator[CheckResult]:
-    """Compare an answer with the highest place that any client had received before its request."""
-    entries_seen = _place(call)
-    if call.invoked.f in ENTRY_OPERATIONS:
-        entries_seen -= 1  # The place includes the call's own entry.
-    preceding = (answer for answer in reversed(advances) if answer.last.time < call.invoked.time)
-    earlier = next(preceding, None)
-    if earlier and entries_seen < _place(earlier):
-        yield violated(
-            f"An answer is older than an earlier answer: {_answer_text(call)}.",
-            operation_evidence(earlier.last, _answer_text(earlier)),
-            operation_evidence(call.last, _answer_text(call)),
-        )
-
-
-def _refused_but_listed(recording: Recording, statement: _Statement) -> Iterator[CheckResult]:
-    listed = {entry.number for entry in statement.entries}
-    for call in calls_of(recording):
-        if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "fail" and _entry_of(call).number in listed:
-            refusal = f"{call.last.node} refused {_entry_text(call)}"
-            why = f"{refusal}, but the final statement lists it."
-            yield violated(why, operation_evidence(call.last, refusal), statement.evidence())
-
-
-def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
-    """Name the first node that reported dropping this entry, if one did."""
-    for event in events_of(recording, Discarded):
-        if entry.number in event.numbers:
-            count = _entries_text(len(event.numbers))
-            return [event_evidence(event, f"adopted the account of another node and discarded {count} of its own")]
-    return []
 
 
 def _entry_of(call: Call) -> _Entry:
@@ -252,10 +168,146 @@ def _amount(call: Call) -> int:
 
 
 def _place(call: Call) -> int:
+    """Return how many entries the account had, according to an answer."""
     return int(call.result["place"])
 
 
-def _acknowledgement(call: Call) -> Evidence:
+def _final_statements(recording: Recording) -> list[_Statement]:
+    return [
+        _Statement(call, [_Entry(int(number), int(change)) for number, change in call.result])
+        for call in successful_calls(recording, "statement", final=True)
+    ]
+
+
+def _acknowledged_entries(recording: Recording) -> list[Call]:
+    return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
+
+
+# Lost and unsaved entries.
+
+
+_SavedCounts = dict[Ballot, dict[str, int]]
+"""How many entries each node has saved, by ballot and then by node. Each new leader has a new ballot."""
+
+
+def _report_lost_entries(
+    recording: Recording, statement: _Statement, lost: list[Call], acknowledged: int
+) -> CheckResult:
+    entries_are = "entry is" if len(lost) == 1 else "entries are"
+    return violated(
+        f"{len(lost)} acknowledged account {entries_are} missing from the final statement.",
+        *map(_acknowledgement_evidence, lost[:MAX_SHOWN_LOST_ENTRIES]),
+        *_discard_evidence(recording, _entry_of(lost[0])),
+        statement.evidence(),
+        lost=len(lost),
+        acknowledged=acknowledged,
+    )
+
+
+def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
+    """Name the first node that reported dropping this entry, if one did."""
+    for event in events_of(recording, Discarded):
+        if entry.number in event.numbers:
+            count = _entries_text(len(event.numbers))
+            return [event_evidence(event, f"adopted the account of another node and discarded {count} of its own")]
+    return []
+
+
+def _count_replicas(saved_counts: _SavedCounts, place: int) -> int:
+    """Return the most nodes that have saved the entry at `place` under the same ballot.
+
+    Saves under different ballots do not add up, because two leaders may have put different entries at that place.
+    """
+    highest_count = 0
+    for entries_by_node in saved_counts.values():
+        replicas = sum(entries >= place for entries in entries_by_node.values())
+        highest_count = max(highest_count, replicas)
+    return highest_count
+
+
+def _required_replicas(recording: Recording) -> int:
+    """Return how many nodes must have saved an entry before a client gets the acknowledgement.
+
+    The option `rule` says which group of nodes may go on working in a partition. With "none" every group may, even a
+    single node. Otherwise a group needs a majority, or exactly half of the nodes including one designated node, the
+    tie-breaker. So the smallest working group has 2 of 3 nodes, or 2 of 4.
+    """
+    if recording.info.options.get("rule") == "none":
+        return 1
+    return (len(recording.info.nodes) + 1) // 2
+
+
+# Answers that contradict the final statement.
+
+
+def _find_inconsistent_statements(statements: list[_Statement], longest: _Statement) -> Iterator[CheckResult]:
+    """Find statements that are not a prefix of the longest one, or that repeat an entry."""
+    for statement in statements:
+        if statement.entries != longest.entries[: len(statement.entries)]:
+            yield violated("The final statements of two nodes differ.", statement.evidence(), longest.evidence())
+        if len({entry.number for entry in statement.entries}) < len(statement.entries):
+            yield violated("The final statement lists an entry twice.", statement.evidence())
+
+
+def _find_inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
+    """Find answers with a balance that the statement contradicts, or with a place that real time contradicts."""
+    balances = list(accumulate((entry.change for entry in statement.entries), initial=opening))
+    answers = _acknowledged_entries(recording) + successful_calls(recording, "balance")
+    record_answers: list[Call] = []  # The answers that had a higher place than all before them.
+    for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
+        yield from _find_wrong_balance(call, balances, statement)
+        yield from _find_stale_place(call, record_answers)
+        if not record_answers or _place(call) > _place(record_answers[-1]):
+            record_answers.append(call)
+
+
+def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
+    """Compare an answer with `balances`, which has the statement's balance at each place."""
+    place = _place(call)
+    balance = int(call.result["balance"])
+    if place >= len(balances):
+        contradiction = f"ends with entry {len(balances) - 1}"
+    elif balances[place] != balance:
+        contradiction = f"gives {balances[place]}"
+    else:
+        return
+    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {contradiction}."
+    yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
+
+
+def _find_stale_place(call: Call, record_answers: list[Call]) -> Iterator[CheckResult]:
+    """Compare an answer with the highest place that any client had received before its request.
+
+    Once a client has seen place 5, a later read must see at least place 5, and a later deposit must get at least 6.
+    The places in `record_answers` ascend, so the last answer before the request has the highest one.
+    """
+    entries_seen = _place(call)
+    if call.invoked.f in ENTRY_OPERATIONS:
+        entries_seen -= 1  # The place includes the call's own entry.
+    preceding = (answer for answer in reversed(record_answers) if answer.last.time < call.invoked.time)
+    earlier = next(preceding, None)
+    if earlier and entries_seen < _place(earlier):
+        yield violated(
+            f"An answer is older than an earlier answer: {_answer_text(call)}.",
+            operation_evidence(earlier.last, _answer_text(earlier)),
+            operation_evidence(call.last, _answer_text(call)),
+        )
+
+
+def _find_refused_but_listed(recording: Recording, statement: _Statement) -> Iterator[CheckResult]:
+    """Find entries that a node refused, but that took effect."""
+    listed = {entry.number for entry in statement.entries}
+    for call in calls_of(recording):
+        if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "fail" and _entry_of(call).number in listed:
+            refusal = f"{call.last.node} refused {_entry_text(call)}"
+            why = f"{refusal}, but the final statement lists it."
+            yield violated(why, operation_evidence(call.last, refusal), statement.evidence())
+
+
+# Wording.
+
+
+def _acknowledgement_evidence(call: Call) -> Evidence:
     return operation_evidence(call.last, f"{call.last.node} acknowledged {_entry_text(call)}")
 
 

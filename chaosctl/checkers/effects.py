@@ -1,9 +1,5 @@
 """The check `effects`: an application did what it acknowledged, completely, and not twice.
 
-A duplicate is a violation. A missing effect may only be late, because job queues bring work back after minutes. It is
-overdue if nothing was pending or the file's deadline has passed, and otherwise suspected. The runner does the waiting
-(runner/application.py).
-
 An *effect* is what an operation leaves behind under its ID, such as a payment. The operation's *contract* says which
 effects it must have, and a *trace* counts the effects of one ID. For acknowledged orders that must be paid once:
 
@@ -11,21 +7,29 @@ effects it must have, and a *trace* counts the effects of one ID. For acknowledg
     a     1        1          complete
     b     1        0          incomplete: late or lost
     c     1        2          violation
+
+A missing effect may only be late, because a job queue can retry work after minutes. So the runner waits at the end
+(runner/application.py), and queries the effects and the *pending* work, such as the length of a queue. This check
+judges the last result of these queries, the *final reading*.
+
+A missing effect counts as lost if no work was pending, or if the experiment's deadline had passed. Otherwise it is only
+*suspected*: the result is unknown, and tells the user how to get a definite one.
 """
 
 from collections import Counter
 from collections.abc import Iterator
 from typing import ClassVar
 
-from chaosctl.checkers.check import at, count_text
-from chaosctl.history.effects import Attempt, FinalReading, Trace, attempts_of, final_reading, final_traces
+from chaosctl.checkers.evidence import at_time, count_text
+from chaosctl.history.effects import FinalReading, RequestAttempt, Trace, attempts_of, final_reading, final_traces
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.liveness import suspected
+from chaosctl.units import NS_PER_S
+from chaosctl.verdict.liveness import as_suspected
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
 
 MAX_SHOWN_OPERATIONS = 4
 
-WAIT_LONGER = "Shorten the application's timers, or wait longer with expect.deadline."
+WAIT_LONGER_ADVICE = "Shorten the application's timers, or wait longer with expect.deadline."
 
 
 class Effects:
@@ -43,90 +47,123 @@ class Effects:
             return untested("No effects were read. Use this check with [expect.effects].")
         if final.reading.error:
             return untested(f"The effects could not be read at the end. Check {final.reading.error}")
+
         attempts = attempts_of(recording)
-        violations = [*_duplicates(final, traces), *_reused_ids(attempts), *_surplus_ids(final, traces, attempts)]
+        violations = [
+            *_find_duplicates(final, traces),
+            *_find_reused_ids(attempts),
+            *_find_surplus_ids(final, traces, attempts),
+        ]
         if violations:
             return violations[0]
-        if incomplete := [trace for trace in traces if trace.is_incomplete]:
+
+        incomplete = [trace for trace in traces if trace.is_incomplete]
+        if incomplete:
             return _judge_incomplete(recording, final, incomplete)
-        if pending := _pending_text(final):
-            return untested(f"After {_waited(final)}, {pending}, and may repeat an effect. {WAIT_LONGER}")
+        if any(final.reading.pending.values()):
+            pending = _pending_text(final)
+            return untested(f"After {_wait_text(final)}, {pending}, and may repeat an effect. {WAIT_LONGER_ADVICE}")
         return _judge_complete(final, traces)
 
 
-def _duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[CheckResult]:
+# Effects that happened too often.
+
+
+def _find_duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[CheckResult]:
+    """Find effects that must happen once, but happened several times under one ID."""
     for operation, contract in final.contracts.items():
-        own = [trace for trace in traces if trace.operation == operation]
+        operation_traces = [trace for trace in traces if trace.operation == operation]
         for effect in contract.exactly_once:
-            if repeated := [trace for trace in own if effect in contract.repeated(trace.counts)]:
+            if repeated := [trace for trace in operation_traces if effect in contract.repeated_effects(trace.counts)]:
                 why = f'The effect "{effect}" happened more than once for {count_text(len(repeated), "operation")}.'
-                yield violated(why, *map(_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated))
+                yield violated(why, *map(_trace_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated))
 
 
-def _reused_ids(attempts: list[Attempt]) -> Iterator[CheckResult]:
+def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
     """Find an ID in the answers to two operations. The effects of one would hide the loss of the other."""
-    first: dict[tuple[str, str], Attempt] = {}
+    first_attempts: dict[tuple[str, str], RequestAttempt] = {}
     for attempt in attempts:
         row = attempt.row
         if row.type != "ok":
             continue
-        earlier = first.setdefault((row.f, row.value), attempt)
+        earlier = first_attempts.setdefault((row.f, row.value), attempt)
         if earlier.key != attempt.key:  # Retries of one operation share their key.
-            text = f"{row.f} returned it {at(earlier.row.time)} and {at(row.time)}"
+            text = f"{row.f} returned it {at_time(earlier.row.time)} and {at_time(row.time)}"
             evidence = Evidence(text, operations=(earlier.row.index, row.index), time_ns=row.time)
             yield violated(f"Two different operations got the ID {row.value}.", evidence)
 
 
-def _surplus_ids(final: FinalReading, traces: list[Trace], attempts: list[Attempt]) -> Iterator[CheckResult]:
-    """Find more IDs than operations. If the application chooses IDs, a retry can repeat an effect under a new one."""
+def _find_surplus_ids(
+    final: FinalReading, traces: list[Trace], attempts: list[RequestAttempt]
+) -> Iterator[CheckResult]:
+    """Find an effect that happened more often than clients sent its operation, not counting retries.
+
+    If the application chooses the IDs, a retried order can be paid again under a new ID. Each ID then has one payment,
+    so `_find_duplicates` finds nothing, but there are more payments than orders.
+    """
     for operation, contract in final.contracts.items():
-        sent = len({attempt.key for attempt in attempts if attempt.row.f == operation})
+        sent_count = len({attempt.key for attempt in attempts if attempt.row.f == operation})
         for effect in contract.exactly_once:
-            found = sum(trace.counts[effect] for trace in traces if trace.operation == operation)
-            if found > sent:
-                why = f'The effect "{effect}" happened {found} times for only {count_text(sent, "operation")}.'
-                yield violated(why, Evidence(f"{operation} was repeated under a new ID"), duplicated=found - sent)
+            effect_count = sum(trace.counts[effect] for trace in traces if trace.operation == operation)
+            if effect_count > sent_count:
+                operations = count_text(sent_count, "operation")
+                why = f'The effect "{effect}" happened {effect_count} times for only {operations}.'
+                yield violated(
+                    why, Evidence(f"{operation} was repeated under a new ID"), duplicated=effect_count - sent_count
+                )
+
+
+# Effects that are missing.
 
 
 def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: list[Trace]) -> CheckResult:
     """Report the lost operations as overdue. If all may merely be late, they are only suspected."""
-    lost = [trace for trace in incomplete if _why_lost(final, trace)]
-    incomplete = sorted(lost or incomplete, key=lambda trace: not trace.is_acknowledged)
-    evidence = [_evidence(trace) for trace in incomplete[:MAX_SHOWN_OPERATIONS]]
-    why = f"{count_text(len(incomplete), 'operation')} had incomplete effects after {_waited(final)}"
+    lost = [trace for trace in incomplete if final.is_conclusive or _was_never_stored(final, trace)]
+    # Acknowledged operations make the better examples, so they come first.
+    reported = sorted(lost or incomplete, key=lambda trace: not trace.is_acknowledged)
+    evidence = [_trace_evidence(trace) for trace in reported[:MAX_SHOWN_OPERATIONS]]
+    why = f"{count_text(len(reported), 'operation')} had incomplete effects after {_wait_text(final)}"
     if not lost:
-        return suspected(untested(f"{why}.", *evidence, incomplete=len(incomplete)), _why_inconclusive(final))
+        return as_suspected(untested(f"{why}.", *evidence, incomplete=len(reported)), _why_inconclusive(final))
+
+    # `verdict.liveness` fails the check only if the application had `needs_ns` without delays of a busy machine. The
+    # runner has extended its wait by `overtime_ns` to make up for such delays, so that part is not required.
+    required_wait_ns = final.until_ns - final.since_ns - final.overtime_ns
     return overdue(
-        f"{why}, and {_why_lost(final, incomplete[0])}.",
+        f"{why}, and {_why_lost(final)}.",
         *evidence,
         since_ns=final.since_ns,
         until_ns=final.until_ns,
-        needs_ns=final.until_ns - final.since_ns - final.overtime_ns,
+        needs_ns=required_wait_ns,
         waits_for=recording.info.nodes,
-        incomplete=len(incomplete),
+        incomplete=len(reported),
     )
 
 
-def _why_lost(final: FinalReading, trace: Trace) -> str:
-    """Return the evidence that the missing effects of an ID are not merely late, or "" if there is none."""
-    if final.is_conclusive:
-        return "nothing was pending" if final.ending == "idle" else "the deadline had passed"
-    has_no_sign = not any(trace.counts.values()) and not any(final.reading.pending.values())
-    if has_no_sign and trace.attempt and trace.attempt.key in final.never_stored:
-        return "no commit had reached a server"
-    return ""
+def _was_never_stored(final: FinalReading, trace: Trace) -> bool:
+    """Return whether a request left nothing behind, so that waiting longer cannot bring its effects.
+
+    That is so if it has no effect, no work is pending, and no commit for it reached a server that could queue work.
+    """
+    if any(trace.counts.values()) or any(final.reading.pending.values()):
+        return False
+    return trace.attempt is not None and trace.attempt.key in final.never_stored
 
 
 def _judge_complete(final: FinalReading, traces: list[Trace]) -> CheckResult:
+    """Pass, unless no operation was acknowledged."""
     outcomes = Counter(trace.outcome for trace in traces if trace.is_acknowledged)
     if not outcomes:
         return untested("No operation with effects was acknowledged. Set a longer duration.")
-    why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the right effects after {_waited(final)}"
+    why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the right effects after {_wait_text(final)}"
     if names := _outcome_names(final):
         breakdown = ", ".join(f"{outcomes[name]} {name}" for name in names)
         why += f" ({breakdown})"
-    later = "Nothing was pending." if final.reading.is_idle else "Add [expect.pending] to rule out later duplicates."
-    return passed(f"{why}. {later}", acknowledged=outcomes.total())
+    caveat = "Nothing was pending." if final.reading.is_idle else "Add [expect.pending] to rule out later duplicates."
+    return passed(f"{why}. {caveat}", acknowledged=outcomes.total())
+
+
+# Wording.
 
 
 def _outcome_names(final: FinalReading) -> list[str]:
@@ -137,28 +174,38 @@ def _outcome_names(final: FinalReading) -> list[str]:
     return names
 
 
+def _why_lost(final: FinalReading) -> str:
+    """Explain why the effects that count as lost are not merely late."""
+    if not final.is_conclusive:
+        return "no commit had reached a server"
+    return "nothing was pending" if final.ending == "idle" else "the deadline had passed"
+
+
 def _why_inconclusive(final: FinalReading) -> str:
+    """Explain why missing effects may still come, and what to change."""
     if final.ending == "backlog":
         return "Effects were still arriving. Reduce workload.rate, or raise expect.deadline."
-    if pending := _pending_text(final):
-        return f"They may be late: {pending}. {WAIT_LONGER}"
-    advice = WAIT_LONGER if final.reading.pending else "Add [expect.pending] or expect.deadline."
+    if any(final.reading.pending.values()):
+        return f"They may be late: {_pending_text(final)}. {WAIT_LONGER_ADVICE}"
+    has_pending_queries = bool(final.reading.pending)
+    advice = WAIT_LONGER_ADVICE if has_pending_queries else "Add [expect.pending] or expect.deadline."
     return f"They may be late. {advice}"
 
 
 def _pending_text(final: FinalReading) -> str:
+    """Describe the work that the application had not done yet."""
     amounts = ", ".join(f"{amount} in {name}" for name, amount in final.reading.pending.items() if amount)
-    return f"work was still pending ({amounts})" if amounts else ""
+    return f"work was still pending ({amounts})"
 
 
-def _waited(final: FinalReading) -> str:
-    return f"a wait of {(final.until_ns - final.since_ns) / 1e9:.1f} s"
+def _wait_text(final: FinalReading) -> str:
+    return f"a wait of {(final.until_ns - final.since_ns) / NS_PER_S:.1f} s"
 
 
-def _evidence(trace: Trace) -> Evidence:
+def _trace_evidence(trace: Trace) -> Evidence:
     if trace.attempt is None:
-        return Evidence(f"{trace.operation} {trace.id}, whose ID no client received: found {trace.found}")
+        return Evidence(f"{trace.operation} {trace.id}, whose ID no client received: found {trace.counts_text}")
     row = trace.attempt.row
-    how = "acknowledged" if trace.is_acknowledged else "not acknowledged"
-    text = f"{trace.operation} {trace.id}, {how} {at(row.time)}: found {trace.found}"
+    outcome = "acknowledged" if trace.is_acknowledged else "not acknowledged"
+    text = f"{trace.operation} {trace.id}, {outcome} {at_time(row.time)}: found {trace.counts_text}"
     return Evidence(text, operations=(row.index,), time_ns=row.time)

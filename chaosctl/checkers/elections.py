@@ -1,7 +1,6 @@
-"""The rules of elections and leases, checked against the votes and terms that nodes report.
+"""The rules of elections, checked against the votes and terms that nodes report.
 
-Elections follow D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), sections 3.2 to 3.4. Leases follow
-C. Gray and D. Cheriton, "Leases" (1989); a grant counts as a vote, and a fencing token as a term.
+Elections follow D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), sections 3.2 to 3.4.
 
 A *term* numbers an election. Any two majorities share a voter, so one vote per node and term allows only one leader:
 
@@ -9,30 +8,26 @@ A *term* numbers an election. Any two majorities share a voter, so one vote per 
               n2 restarts, and forgets its vote
     term 4    n2 votes for n3    violation: n3 can lead the same term
 
-A *lease* is leadership for a limited time. Its *fencing token* is a number that grows with each new holder.
+The same rules hold for leases, which grant leadership for a limited time. There, a grant counts as a vote. The
+lease's *fencing token*, a number that grows with each new holder, counts as the term.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
 from typing import ClassVar
 
-from chaosctl.checkers.check import event_evidence, hosts_of
+from chaosctl.checkers.check import hosts_of
+from chaosctl.checkers.evidence import event_evidence
 from chaosctl.history.event_types.elections import (
     BecameCandidate,
     BecameLeader,
     Granted,
     LeaderSeen,
-    LeaseAcquired,
     LeaseRenewed,
-    SteppedDown,
     TermEvent,
     Voted,
 )
-from chaosctl.history.event_types.runner import Exited, Killed
-from chaosctl.history.events import by_node, events_of, incarnation_of
+from chaosctl.history.events import events_of, group_by_node, incarnation_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.liveness import suspected_on_busy_machine
-from chaosctl.verdict.machine import lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, passed, violated
 
 
@@ -42,6 +37,7 @@ class ElectionSafety:
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
 
     def judge(self, recording: Recording) -> CheckResult:
+        # A node names a term's leader when it wins the election itself, and when it begins to follow another node.
         claims: list[BecameLeader | LeaderSeen] = events_of(recording, BecameLeader, LeaderSeen)
         by_term: dict[int, BecameLeader | LeaderSeen] = {}
         for claim in claims:
@@ -78,8 +74,9 @@ class TermsGrow:
     def judge(self, recording: Recording) -> CheckResult:
         events = events_of(recording, Voted, Granted, BecameCandidate, BecameLeader, LeaderSeen)
         for role in sorted({event.role for event in events}):
-            for emitted in by_node(event for event in events if event.role == role).values():
-                if violation := _falling_term(emitted):
+            role_events = [event for event in events if event.role == role]
+            for node_events in group_by_node(role_events).values():
+                if violation := _find_falling_term(node_events):
                     return violation
         return passed("No node went back to an earlier term.", events=len(events))
 
@@ -90,18 +87,21 @@ class QuorumBacked:
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "events:voted|granted", "quorum", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        quorum = recording.info.electors
+        quorum = recording.info.votes_needed
         assert quorum is not None, "guaranteed by `needs`"
         # Collect all votes first: the runner may read a vote after the victory that it caused.
-        votes: defaultdict[tuple[int, str], dict[str, Voted]] = defaultdict(dict)
+        votes: defaultdict[tuple[int, str], dict[str, Voted]] = defaultdict(dict)  # By term and candidate, then voter.
         for vote in events_of(recording, Voted, Granted):
             if vote.node in hosts_of(recording, vote.role):
                 votes[vote.term, vote.candidate].setdefault(vote.node, vote)
 
         leaders = events_of(recording, BecameLeader, LeaseRenewed)
         for leader in leaders:
-            cast = votes[leader.term, leader.node]
-            backing = [cast[voter] for voter in sorted(cast) if leader.votes is None or voter in leader.votes]
+            by_voter = votes[leader.term, leader.node]
+            # A leader may report whose votes it counted. Then other votes, which it may never have received, do not
+            # justify its victory.
+            counted_voters = [voter for voter in sorted(by_voter) if leader.votes is None or voter in leader.votes]
+            backing = [by_voter[voter] for voter in counted_voters]
             if len(backing) < quorum:
                 victory = f"became leader of term {leader.term}"
                 counted = "" if leader.votes is None else f" and counted {', '.join(leader.votes)}"
@@ -110,79 +110,27 @@ class QuorumBacked:
         return passed(f"Every leader had {quorum} votes.", leaders=len(leaders))
 
 
-class LeasesDisjoint:
-    """No two nodes hold the lease at the same time.
+def _find_falling_term(events: list[TermEvent]) -> CheckResult | None:
+    """Find a decrease among one node's terms.
 
-    The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
+    A node reports a candidacy before the new term is on its disk. If it crashes as a candidate of term 5, it may
+    rightly restart in term 4. So a candidacy is compared only with events of the same incarnation, that is, before the
+    next restart. The term of any other event is durable, and the node must never go below it.
     """
-
-    needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
-
-    def judge(self, recording: Recording) -> CheckResult:
-        leases = 0
-        suspicion = None
-        for lease, rival in _leases_with_rivals(recording):
-            leases += 1
-            if rival is None:
-                continue
-            until_ns = _expiry_ns(rival)
-            finding = _overlap(lease, rival)
-            # A lease seems to end later if a busy machine delayed its event.
-            duration_ns = until_ns - rival.time
-            overlap_ns = until_ns - lease.time
-            if overlap_ns > lost_ns(recording, rival.time - duration_ns, until_ns):
-                return finding
-            suspicion = suspected_on_busy_machine(finding, recording)
-        return suspicion or passed("No two nodes held the lease at the same time.", leases=leases)
-
-
-def _falling_term(events: list[TermEvent]) -> CheckResult | None:
-    """Find a decrease among one node's terms. A candidacy is not durable, so it binds only its own incarnation."""
-    durable: TermEvent | None = None
+    last_durable: TermEvent | None = None
     candidacy: TermEvent | None = None
     for event in events:
         if candidacy and incarnation_of(candidacy) != incarnation_of(event):
             candidacy = None
-        for earlier in (durable, candidacy):
+        for earlier in (last_durable, candidacy):
             if earlier and event.term < earlier.term:
                 why = f"{event.node} went back from term {earlier.term} to term {event.term}."
                 return violated(why, _term_evidence(earlier), _term_evidence(event))
         if isinstance(event, BecameCandidate):
             candidacy = event
         else:
-            durable = event
+            last_durable = event
     return None
-
-
-def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, LeaseAcquired | None]]:
-    """Yield each lease and renewal, together with another node's lease that was still valid then, if any."""
-    held: dict[str, LeaseAcquired] = {}
-    ended: set[tuple[str, int]] = set()  # The runner may still read output of an incarnation that has ended.
-    for event in events_of(recording, LeaseAcquired, LeaseRenewed, SteppedDown, Killed, Exited):
-        held = {node: lease for node, lease in held.items() if _expiry_ns(lease) > event.time}
-        match event:
-            case Killed() | Exited():
-                ended.add((event.node, event.incarnation))
-                held.pop(event.node, None)
-            case SteppedDown():
-                held.pop(event.node, None)
-            case LeaseAcquired() if (event.node, event.incarnation) not in ended:
-                rivals = (lease for node, lease in held.items() if node != event.node)
-                yield event, next(rivals, None)
-                held[event.node] = event
-
-
-def _overlap(lease: LeaseAcquired, rival: LeaseAcquired) -> CheckResult:
-    until_s = _expiry_ns(rival) / 1e9
-    return violated(
-        f"{lease.node} held the lease under token {lease.term} while {rival.node} still held it.",
-        event_evidence(rival, f"held it under token {rival.term} until {until_s:.3f} s, from"),
-        event_evidence(lease, f"held it under token {lease.term}, from"),
-    )
-
-
-def _expiry_ns(lease: LeaseAcquired) -> int:
-    return lease.time + round(lease.at_most * 1e9)
 
 
 def _claim_evidence(claim: BecameLeader | LeaderSeen) -> Evidence:

@@ -15,6 +15,9 @@ Offsets may have gaps, but a poll must not skip one that holds a message:
     send ["k", "a"]    1
     send ["k", "b"]    3
     poll {"k": 0}      {"k": [[3, "b"]]}    violation: offset 1 is skipped
+
+The *final* polls and listings are those that chaosctl sends to every node at the end of the run. A call's `index` is a
+position in the history, so a lower index means earlier.
 """
 
 from bisect import bisect_left
@@ -22,14 +25,19 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
-from chaosctl.checkers.check import operation_evidence, value_text
+from chaosctl.checkers.evidence import operation_evidence, value_text
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.events import key_of
+from chaosctl.history.events import json_key
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import unsettled
+from chaosctl.verdict.advice import still_settling
 from chaosctl.verdict.result import CheckResult, passed, violated
 
 MAX_SHOWN_OFFSETS = 10
+
+NO_OFFSET = -1
+"""Below every offset. It stands for a key that has no committed offset."""
+
+LogKey = str
 
 
 class Kafka:
@@ -42,18 +50,19 @@ class Kafka:
 
     def judge(self, recording: Recording) -> CheckResult:
         logs = _Logs(calls_of(recording))
-        counts = {"messages": len(logs.acknowledged), "polls": len(logs.polls)}
+        counts = {"messages": len(logs.acknowledged_sends), "polls": len(logs.polls)}
         if violation := next(logs.violations(), None):
             return violated(violation.why, *violation.evidence, **counts)
-        if why := logs.why_incomplete(recording):
-            return unsettled(recording, why, **counts)
+        why = logs.why_incomplete(recording)
+        if why is not None:
+            return still_settling(recording, why, **counts)
         return passed("Every message kept its offset, and every node returned it.", **counts)
 
 
 class _Message(NamedTuple):
     """A message in the log `key`, as a successful send or poll showed it."""
 
-    key: str
+    key: LogKey
     offset: int
     value: object
     call: Call
@@ -64,45 +73,60 @@ class _Logs:
 
     def __init__(self, calls: list[Call]) -> None:
         self.sends = [call for call in calls if call.invoked.f == "send"]
-        self.acknowledged = [call for call in self.sends if call.outcome == "ok"]
+        self.acknowledged_sends = [call for call in self.sends if call.outcome == "ok"]
         self.polls = [call for call in calls if call.invoked.f == "poll" and call.outcome == "ok"]
+        # A commit without an answer may have taken effect, so only the refused ones are left out.
         self.commits = [call for call in calls if call.invoked.f == "commit_offsets" and call.outcome != "fail"]
         self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
 
+        # A history from another tool may not mark its final reads. See `_final_by_node`.
         self.has_final_reads = any(call.invoked.final for call in calls)
         self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
 
-        self.messages = [message for call in (*self.acknowledged, *self.polls) for message in _messages_of(call)]
-        self.first_seen: dict[str, dict[int, Call]] = defaultdict(dict)
+        self.messages = [message for call in (*self.acknowledged_sends, *self.polls) for message in _messages_of(call)]
+        self.first_seen: dict[LogKey, dict[int, Call]] = defaultdict(dict)
         """By key and offset, the first call that showed a message there."""
         for message in sorted(self.messages, key=lambda message: message.call.last.index):
             self.first_seen[message.key].setdefault(message.offset, message.call)
 
     def violations(self) -> Iterator[CheckResult]:
-        yield from self._invented_messages()
-        yield from self._conflicting_offsets()
-        yield from self._skipped_messages()
-        yield from self._reordered_messages()
-        yield from self._lost_messages()
-        yield from self._invented_commits()
-        yield from self._forgotten_commits()
+        yield from self._find_invented_messages()
+        yield from self._find_conflicting_offsets()
+        yield from self._find_skipped_messages()
+        yield from self._find_reordered_messages()
+        yield from self._find_lost_messages()
+        yield from self._find_invented_commits()
+        yield from self._find_forgotten_commits()
 
-    def why_incomplete(self, recording: Recording) -> str:
-        """Return why the final polls are incomplete, or "" if every node returned every message."""
+    def why_incomplete(self, recording: Recording) -> str | None:
+        """Return why the final polls are incomplete, or None if every node returned every message.
+
+        A node that has not returned a message has not always lost it: the run may have ended before the client had
+        polled that far. `_find_lost_messages` reports the cases that are certain.
+        """
         finals = self._final_by_node(self.polls)
         if not finals:
             return "Nothing was compared: no final poll was answered."
-        nodes = sorted({row.node for row in recording.operations if row.final} or finals)
-        expected = _positions(self.acknowledged)
+        asked_nodes = {row.node for row in recording.operations if row.final}
+        nodes = sorted(asked_nodes or finals.keys())
+        expected = _positions(self.acknowledged_sends)
         behind = [node for node in nodes if expected - _positions(finals.get(node, []))]
-        return f"{', '.join(behind)} did not return all messages before the run ended." if behind else ""
+        if not behind:
+            return None
+        return f"{', '.join(behind)} did not return all messages before the run ended."
 
-    def _invented_messages(self) -> Iterator[CheckResult]:
+    # Messages.
+
+    def _find_invented_messages(self) -> Iterator[CheckResult]:
         """Find polled messages that were never sent to that log, or whose send failed."""
-        sends = {(call.invoked.value[0], key_of(call.invoked.value[1])): call for call in self.sends}
+        sends: dict[tuple[LogKey, bytes], Call] = {}
+        for call in self.sends:
+            key, value = call.invoked.value
+            sends[key, json_key(value)] = call
+
         for poll in self.polls:
             for key, offset, value, _ in _messages_of(poll):
-                send = sends.get((key, key_of(value)))
+                send = sends.get((key, json_key(value)))
                 if send is None or send.invoked.index > poll.last.index:
                     why = f"Log {key} has {value_text(value)} at offset {offset}, but no client had sent it there."
                     yield _violation(why, poll)
@@ -110,30 +134,32 @@ class _Logs:
                     why = f"Log {key} has {value_text(value)}, but {send.last.node or 'the log'} had refused it."
                     yield _violation(why, send, poll)
 
-    def _conflicting_offsets(self) -> Iterator[CheckResult]:
+    def _find_conflicting_offsets(self) -> Iterator[CheckResult]:
         """Find two messages at one offset, and one message at two."""
-        by_offset: dict[tuple[str, int], _Message] = {}
-        by_value: dict[tuple[str, bytes], _Message] = {}
+        by_offset: dict[tuple[LogKey, int], _Message] = {}
+        by_value: dict[tuple[LogKey, bytes], _Message] = {}
         for message in self.messages:
             key, offset, value, call = message
             first = by_offset.setdefault((key, offset), message)
-            if key_of(first.value) != key_of(value):
+            if json_key(first.value) != json_key(value):
                 both = f"{value_text(first.value)} and {value_text(value)}"
                 yield _violation(f"Two messages have offset {offset} in log {key}: {both}.", first.call, call)
-            first = by_value.setdefault((key, key_of(value)), message)
+
+            first = by_value.setdefault((key, json_key(value)), message)
             if first.offset != offset:
                 why = f"{value_text(value)} is twice in log {key}, at offsets {first.offset} and {offset}."
                 yield _violation(why, first.call, call)
 
-    def _skipped_messages(self) -> Iterator[CheckResult]:
+    def _find_skipped_messages(self) -> Iterator[CheckResult]:
         """Find polls that are out of order, or leave out a message before the last that they return."""
         known_offsets = {key: sorted(offsets) for key, offsets in self.first_seen.items()}
         for poll in self.polls:
             for key, log in poll.result.items():
                 if log:
-                    yield from self._gaps(poll, key, known_offsets[key])
+                    yield from self._find_gaps_in_poll(poll, key, known_offsets[key])
 
-    def _gaps(self, poll: Call, key: str, known_offsets: list[int]) -> Iterator[CheckResult]:
+    def _find_gaps_in_poll(self, poll: Call, key: LogKey, known_offsets: list[int]) -> Iterator[CheckResult]:
+        """Compare a poll with `known_offsets`, the sorted offsets at which any call showed a message in this log."""
         offsets = [offset for offset, _value in poll.result[key]]
         start = poll.invoked.value.get(key, 0)
         if offsets != sorted(set(offsets)) or offsets[0] < start:
@@ -141,19 +167,20 @@ class _Logs:
             yield _violation(f"A poll of log {key} from offset {start} returned offset {shown}.", poll)
             return
 
-        first = bisect_left(known_offsets, start)
-        last = bisect_left(known_offsets, offsets[-1])
-        expected = known_offsets[first:last]
+        # A poll may stop early, so it must have only the known offsets between its start and its own last message.
+        first_index = bisect_left(known_offsets, start)
+        last_index = bisect_left(known_offsets, offsets[-1])
+        expected = known_offsets[first_index:last_index]
         for offset in sorted(set(expected) - set(offsets)):
             why = f"A poll from offset {start} skipped offset {offset} of log {key}."
             yield _violation(why, self.first_seen[key][offset], poll)
 
-    def _reordered_messages(self) -> Iterator[CheckResult]:
+    def _find_reordered_messages(self) -> Iterator[CheckResult]:
         """Find a message with a lower offset than one that was acknowledged before it was sent."""
         for key in self.first_seen:
-            sends = [_sent_message(call) for call in self.acknowledged if call.invoked.value[0] == key]
+            sends = [_sent_message(call) for call in self.acknowledged_sends if call.invoked.value[0] == key]
             by_answer = deque(sorted(sends, key=lambda sent: sent.call.last.index))
-            highest: _Message | None = None
+            highest: _Message | None = None  # Among the sends that were acknowledged before the current one began.
             for sent in sends:
                 while by_answer and by_answer[0].call.last.index < sent.call.invoked.index:
                     earlier = by_answer.popleft()
@@ -163,11 +190,11 @@ class _Logs:
                     why = f"Log {key} has a new message at offset {sent.offset}, before older ones."
                     yield _violation(why, highest.call, sent.call)
 
-    def _lost_messages(self) -> Iterator[CheckResult]:
+    def _find_lost_messages(self) -> Iterator[CheckResult]:
         """Find acknowledged messages that lie beyond the end of a node's log, according to its final polls."""
         for node, polls in self._final_by_node(self.polls).items():
             returned = _positions(polls)
-            for key, offset, value, send in map(_sent_message, self.acknowledged):
+            for key, offset, value, send in map(_sent_message, self.acknowledged_sends):
                 if (key, offset) in returned:
                     continue
                 # An empty answer to a poll from this offset or below shows that the log ends before the message.
@@ -176,7 +203,10 @@ class _Logs:
                     why = f"{node} lost the acknowledged message {value_text(value)}, at offset {offset} of log {key}."
                     yield _violation(why, send, covering[-1])
 
-    def _invented_commits(self) -> Iterator[CheckResult]:
+    # Committed offsets.
+
+    def _find_invented_commits(self) -> Iterator[CheckResult]:
+        """Find a listed offset that no client had committed."""
         committed = {position for commit in self.commits for position in commit.invoked.value.items()}
         for listing in self.listings:
             for key, offset in listing.result.items():
@@ -184,16 +214,21 @@ class _Logs:
                     why = f"Offset {offset} of log {key} counts as committed, but no client had committed it."
                     yield _violation(why, listing)
 
-    def _forgotten_commits(self) -> Iterator[CheckResult]:
-        """Find a final listing below the highest acknowledged commit. An indeterminate commit may have lowered it."""
+    def _find_forgotten_commits(self) -> Iterator[CheckResult]:
+        """Find a final listing below the highest acknowledged commit."""
         for node, listings in self._final_by_node(self.listings).items():
             listing = listings[-1]
             for key in listing.invoked.value:
-                yield from self._forgotten_commit(node, listing, key)
+                yield from self._find_forgotten_commit(node, listing, key)
 
-    def _forgotten_commit(self, node: str, listing: Call, key: str) -> Iterator[CheckResult]:
+    def _find_forgotten_commit(self, node: str, listing: Call, key: LogKey) -> Iterator[CheckResult]:
+        """Compare one key of a listing with the commits of that key.
+
+        If offset 7 was acknowledged, the listing must show at least 7. The exception is a commit of a lower offset that
+        got no answer. It may have arrived late and replaced the 7, so the listing may show that offset.
+        """
         acknowledged: dict[int, Call] = {}  # The first commit of each offset.
-        indeterminate: set[int] = set()
+        unanswered: set[int] = set()
         for commit in self.commits:
             if key not in commit.invoked.value:
                 continue
@@ -201,18 +236,18 @@ class _Logs:
             if commit.outcome == "ok":
                 acknowledged.setdefault(offset, commit)
             else:
-                indeterminate.add(offset)
+                unanswered.add(offset)
         if not acknowledged:
             return
 
-        listed = listing.result.get(key, -1)
-        highest = max(acknowledged)
-        if listed < highest and listed not in indeterminate:
-            why = f"{node} forgot the committed offset {highest} of log {key}."
-            yield _violation(why, acknowledged[highest], listing)
+        listed_offset = listing.result.get(key, NO_OFFSET)
+        highest_offset = max(acknowledged)
+        if listed_offset < highest_offset and listed_offset not in unanswered:
+            why = f"{node} forgot the committed offset {highest_offset} of log {key}."
+            yield _violation(why, acknowledged[highest_offset], listing)
 
     def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
-        """Group final reads by node. In an imported history, they are the reads after the last send or commit."""
+        """Group final reads by node. If the history marks none, they are the reads after the last send or commit."""
         by_node: dict[str, list[Call]] = defaultdict(list)
         for call in calls:
             if call.invoked.final or (not self.has_final_reads and call.invoked.index > self.last_update_index):
@@ -221,25 +256,30 @@ class _Logs:
 
 
 def _messages_of(call: Call) -> list[_Message]:
+    """Return the messages that a successful send or poll shows."""
     if call.invoked.f == "send":
         return [_sent_message(call)]
-    return [_Message(key, offset, value, call) for key, log in call.result.items() for offset, value in log]
+    messages = []
+    for key, log in call.result.items():
+        messages += [_Message(key, offset, value, call) for offset, value in log]
+    return messages
 
 
 def _sent_message(send: Call) -> _Message:
-    return _Message(key=send.invoked.value[0], offset=send.result, value=send.invoked.value[1], call=send)
+    key, value = send.invoked.value
+    return _Message(key=key, offset=send.result, value=value, call=send)
 
 
-def _positions(calls: list[Call]) -> set[tuple[str, int]]:
+def _positions(calls: list[Call]) -> set[tuple[LogKey, int]]:
     """Return the (key, offset) of every message in these sends or polls."""
     return {(message.key, message.offset) for call in calls for message in _messages_of(call)}
 
 
 def _violation(why: str, *calls: Call) -> CheckResult:
-    return violated(why, *(operation_evidence(call.last, _describe(call)) for call in calls))
+    return violated(why, *(operation_evidence(call.last, _call_text(call)) for call in calls))
 
 
-def _describe(call: Call) -> str:
+def _call_text(call: Call) -> str:
     node = call.last.node or call.last.client or "the log"
     argument = call.invoked.value
     answer = value_text(call.result)

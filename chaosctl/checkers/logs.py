@@ -13,7 +13,7 @@ first *appends* it to its log. Once the entry is *committed*, no leader may repl
 from collections import Counter, defaultdict
 from typing import ClassVar
 
-from chaosctl.checkers.check import event_evidence, value_text
+from chaosctl.checkers.evidence import event_evidence, value_text
 from chaosctl.history.event_types.consensus import (
     CommandApplied,
     EntryAppended,
@@ -22,7 +22,7 @@ from chaosctl.history.event_types.consensus import (
     SnapshotInstalled,
 )
 from chaosctl.history.event_types.elections import BecameLeader
-from chaosctl.history.events import events_of, iter_events, key_of
+from chaosctl.history.events import events_of, iter_events, json_key
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.result import CheckResult, Evidence, passed, violated
 
@@ -34,22 +34,24 @@ class LogAgreement:
 
     def judge(self, recording: Recording) -> CheckResult:
         by_index: dict[int, CommandApplied] = {}
-        last_applied: dict[tuple[str, int], int] = {}  # By node and incarnation: a restarted node replays its log.
-        count = 0
+        # By node and incarnation, which is one life of its process. After a restart, a node applies its log again.
+        last_applied: dict[tuple[str, int], int] = {}
+        event_count = 0
         for event in iter_events(recording, CommandApplied, SnapshotInstalled):
-            count += 1
-            previous = last_applied.get((event.node, event.incarnation))
+            event_count += 1
+            previous_index = last_applied.get((event.node, event.incarnation))
             last_applied[event.node, event.incarnation] = event.index
             if not isinstance(event, CommandApplied):
-                continue
+                continue  # A snapshot replaces all entries up to its index, so the node may skip them.
+
             first = by_index.setdefault(event.index, event)
-            if key_of(first.command) != key_of(event.command):
+            if json_key(first.command) != json_key(event.command):
                 why = f"Nodes applied two different commands at index {event.index}."
                 return violated(why, _applied_evidence(first), _applied_evidence(event))
-            if previous is not None and event.index not in (previous, previous + 1):
-                why = f"{event.node} applied index {event.index} right after index {previous}."
+            if previous_index is not None and event.index not in (previous_index, previous_index + 1):
+                why = f"{event.node} applied index {event.index} right after index {previous_index}."
                 return violated(why, _applied_evidence(event))
-        return passed("All nodes applied the same log.", indexes=len(by_index), applied=count)
+        return passed("All nodes applied the same log.", indexes=len(by_index), applied=event_count)
 
 
 class LogMatching:
@@ -59,15 +61,16 @@ class LogMatching:
 
     def judge(self, recording: Recording) -> CheckResult:
         entries: dict[tuple[int, int], EntryAppended] = {}
-        count = 0
+        event_count = 0
         for event in iter_events(recording, EntryAppended):
-            count += 1
+            event_count += 1
             first = entries.setdefault((event.index, event.term), event)
-            # By induction, it is enough to compare the term of the previous entry.
-            if key_of(first.command) != key_of(event.command) or first.before != event.before:
+            # `before` is the term of the previous entry. If two logs agree on it, their previous entries also share
+            # an index and a term, and this loop compares them too. So equality extends to the start of the log.
+            if json_key(first.command) != json_key(event.command) or first.before != event.before:
                 why = f"Two logs have entry {event.index} of term {event.term}, but their earlier entries differ."
                 return violated(why, _appended_evidence(first), _appended_evidence(event))
-        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=count)
+        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=event_count)
 
 
 class LeaderCompleteness:
@@ -83,26 +86,28 @@ class LeaderCompleteness:
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
         assert info.quorum is not None, "guaranteed by `needs`"
+        # An experiment with elections but no log can declare, in the option `behind`, which nodes lack an entry.
         behind = set(info.options.get("behind", ())) & set(info.nodes)
         return (
-            _leader_without_entry(recording)
-            or _premature_commit(recording, info.quorum)
-            or _leader_from_behind(recording, behind, info.quorum)
+            _find_leader_without_entry(recording)
+            or _find_premature_commit(recording, info.quorum)
+            or _find_leader_from_behind(recording, behind, info.quorum)
             or passed("Every new leader had all committed entries.", behind=len(behind))
         )
 
 
-def _leader_without_entry(recording: Recording) -> CheckResult | None:
+def _find_leader_without_entry(recording: Recording) -> CheckResult | None:
     """Find a leader whose log lacks an entry that was committed in an earlier term."""
     # An entry is created in `commit.term`, and known to be committed in the term `commit.by`, which may be later.
-    earliest: dict[tuple[int, int], EntryCommitted] = {}
+    # The earliest such term is the strictest, because the leaders of all terms after it must have the entry.
+    earliest_commits: dict[tuple[int, int], EntryCommitted] = {}
     for commit in iter_events(recording, EntryCommitted):
         entry = (commit.index, commit.term)
-        if entry not in earliest or commit.by < earliest[entry].by:
-            earliest[entry] = commit
+        if entry not in earliest_commits or commit.by < earliest_commits[entry].by:
+            earliest_commits[entry] = commit
 
     for leader in events_of(recording, LeadsWith):
-        for (index, term), commit in earliest.items():
+        for (index, term), commit in earliest_commits.items():
             if commit.by < leader.term and leader.term_at(index) != term:
                 return violated(
                     f"{leader.node} leads term {leader.term} without entry {index} of term {term}, "
@@ -113,39 +118,48 @@ def _leader_without_entry(recording: Recording) -> CheckResult | None:
     return None
 
 
-def _premature_commit(recording: Recording, quorum: int) -> CheckResult | None:
+def _find_premature_commit(recording: Recording, quorum: int) -> CheckResult | None:
     """Find an entry that was committed while a later leader could still lack it.
 
-    A node protects an entry once it has saved an entry of the leader's own term at that index or later. Until then it
-    may vote for a log without it (section 5.4.2 and figure 8 of the Raft paper).
+    It is not enough that a majority has the entry. Say the leader of term 4 copies an old entry of term 2 to a
+    majority. A node whose log ends in term 3 can still win their votes, and then overwrites that entry. They refuse it
+    only once they have also saved an entry of term 4, at that index or later. So only such nodes count for the commit
+    (section 5.4.2 and figure 8 of the Raft paper).
     """
     if not recording.complete:
-        return None
+        return None  # The reports of some saves may be missing.
     last_saved: defaultdict[int, Counter[str]] = defaultdict(Counter)  # The highest index, by term and node.
     commit_index = 0
     for event in iter_events(recording, EntryAppended, EntryCommitted):
         match event:
             case EntryAppended():
                 last_saved[event.term][event.node] = max(event.index, last_saved[event.term][event.node])
-            case EntryCommitted() if last_saved and event.index > commit_index:  # The first to commit is the leader.
+            # Only the first report of an index counts. It is the leader's decision, which followers later repeat.
+            # If `last_saved` is empty, the nodes report no saves, and there is nothing to count.
+            case EntryCommitted() if last_saved and event.index > commit_index:
                 commit_index = event.index
-                count = sum(index >= event.index for index in last_saved[event.by].values())
-                if count < quorum:
-                    saved = f"only {count} of {quorum} required nodes had saved an entry of that term there or later"
+                saved_count = sum(index >= event.index for index in last_saved[event.by].values())
+                if saved_count < quorum:
+                    shortfall = (
+                        f"only {saved_count} of {quorum} required nodes had saved an entry of that term there or later"
+                    )
                     return violated(
                         f"{event.node} committed entry {event.index} too early: a later leader may lack it.",
-                        event_evidence(event, f"committed entry {event.index} in term {event.by}, but {saved}"),
+                        event_evidence(event, f"committed entry {event.index} in term {event.by}, but {shortfall}"),
                     )
     return None
 
 
-def _leader_from_behind(recording: Recording, behind: set[str], quorum: int) -> CheckResult | None:
-    """Find a leader that the experiment declares to be behind a quorum of the other nodes."""
-    ahead = len(recording.info.nodes) - len(behind)
+def _find_leader_from_behind(recording: Recording, behind: set[str], quorum: int) -> CheckResult | None:
+    """Find a leader that the experiment declares to be behind a quorum of the other nodes.
+
+    If a quorum has an entry, that entry may be committed. If fewer nodes have it, a node without it may rightly lead.
+    """
+    ahead_count = len(recording.info.nodes) - len(behind)
     for leader in events_of(recording, BecameLeader):
-        if leader.node in behind and ahead >= quorum:
+        if leader.node in behind and ahead_count >= quorum:
             why = f"{leader.node} became leader without an entry that may be committed."
-            text = f"became leader of term {leader.term}, and its log lacks what {ahead} members have"
+            text = f"became leader of term {leader.term}, and its log lacks what {ahead_count} members have"
             return violated(why, event_evidence(leader, text))
     return None
 

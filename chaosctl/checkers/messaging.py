@@ -1,18 +1,21 @@
 """Checks that outboxes and brokers deliver every message that they stored or acknowledged.
 
-A message that a broker loses counts as lost even if a reconciler later repairs the transfer that it carried.
-
 An *outbox* holds the messages that a node has stored but not yet delivered. A *dead letter* is a message that was set
 aside after too many failed deliveries. It waits for an operator.
 
 For example, a broker acknowledges a message that it has only in memory, and crashes. The sender does not send it again,
-so the consumer never receives it. That fails `acknowledged-messages`.
+so the consumer never receives it. That fails `acknowledged-messages`, even if a reconciler later repairs the transfer
+that the message carried.
+
+Both checks look at the end of the *grace period*, the time that the system gets to finish its work after the clients
+stop. A message that has not arrived by then is *overdue*. That fails a check only if the system had enough time.
 """
 
 from operator import attrgetter
 from typing import ClassVar
 
-from chaosctl.checkers.check import MAX_EXAMPLES, REDELIVER, after_disk_loss, event_evidence
+from chaosctl.checkers.check import REDELIVER_ADVICE, untested_if_disk_lost
+from chaosctl.checkers.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.history.deliveries import (
     AcknowledgedMessage,
     acknowledged_messages,
@@ -20,13 +23,13 @@ from chaosctl.history.deliveries import (
     final_message_states,
     lost_messages,
 )
-from chaosctl.history.downtimes import NEVER
 from chaosctl.history.event_types.runner import ServerStarted, Started
 from chaosctl.history.event_types.transactions import DeadLettered, MessageEvent, MessageStored, Redelivered
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import settled_by_ns
 from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.units import NS_PER_S
 from chaosctl.verdict.liveness import time_advice
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
@@ -42,33 +45,33 @@ class NothingLeft:
 
     def judge(self, recording: Recording) -> CheckResult:
         states = final_message_states(recording)
-        settled_ns = settled_by_ns(recording)
-        left = [event for event in states if isinstance(event, MessageStored) and event.time <= settled_ns]
-        dead = len(dead_letters(recording))
-        counts = {"messages": len(states), "left": len(left), "dead_letters": dead}
+        cutoff_ns = settled_by_ns(recording)  # A message that was stored later may still be on its way.
+        undelivered = [event for event in states if isinstance(event, MessageStored) and event.time <= cutoff_ns]
+        dead_letter_count = len(dead_letters(recording))
+        counts = {"messages": len(states), "left": len(undelivered), "dead_letters": dead_letter_count}
 
-        if excess := _excess_delivery(recording):
+        if redelivery := _find_excess_delivery(recording):
             why = (
-                f"{excess.node} delivered {excess.message} again after {excess.nth} attempts,"
+                f"{redelivery.node} delivered {redelivery.message} again after {redelivery.nth} attempts,"
                 " but should have made it a dead letter."
             )
-            return violated(why, event_evidence(excess, f"redelivered {excess.message}"), **counts)
+            return violated(why, event_evidence(redelivery, f"redelivered {redelivery.message}"), **counts)
 
-        if stuck := _ignored_dead_letter(recording):
+        if event := _find_ignored_dead_letter(recording):
             why = (
-                f"An operator made {stuck.node} deliver its dead letters again, but it did not deliver {stuck.message}."
+                f"An operator made {event.node} deliver its dead letters again, but it did not deliver {event.message}."
             )
-            evidence = event_evidence(stuck, f"made {stuck.message} a dead letter")
-        elif left:
-            stuck = min(left, key=attrgetter("time"))
-            seconds = (recording.info.end_ns - stuck.time) / 1e9
-            why = f"{stuck.node} still held message {stuck.message} at the end, {seconds:.3f} s after it stored it."
-            evidence = event_evidence(stuck, f"stored {stuck.message}")
-        else:
-            why = "At the end, only dead letters were left." if dead else "At the end, no message was left."
-            return passed(why, **counts)
-        finding = overdue(why, evidence, since_ns=stuck.time, waits_for=recording.info.nodes, **counts)
-        return after_disk_loss(recording, finding)
+            return _report_stuck_message(recording, event, why, f"made {event.message} a dead letter", counts)
+
+        if undelivered:
+            oldest = min(undelivered, key=attrgetter("time"))
+            held_s = (recording.info.end_ns - oldest.time) / NS_PER_S
+            why = f"{oldest.node} still held message {oldest.message} at the end, {held_s:.3f} s after it stored it."
+            return _report_stuck_message(recording, oldest, why, f"stored {oldest.message}", counts)
+
+        if dead_letter_count:
+            return passed("At the end, only dead letters were left.", **counts)
+        return passed("At the end, no message was left.", **counts)
 
 
 class AcknowledgedMessages:
@@ -79,54 +82,96 @@ class AcknowledgedMessages:
 
     def judge(self, recording: Recording) -> CheckResult:
         messages = acknowledged_messages(recording)
-        settled_ns = settled_by_ns(recording)
-        due = [message for message in messages if message.acknowledgement.time <= settled_ns]
-        waiting = [message for message in due if message.consumed_ns is None]
-        lost = [message for message in lost_messages(recording) if message.acknowledgement.time <= settled_ns]
+        cutoff_ns = settled_by_ns(recording)  # A message that was acknowledged later may still be on its way.
+        due = [message for message in messages if message.acknowledgement.time <= cutoff_ns]
+        waiting = [message for message in due if message.finished_ns is None]
+        # Queues keep their order. So a waiting message is lost if its consumer has already received a later one.
+        lost = [message for message in lost_messages(recording) if message.acknowledgement.time <= cutoff_ns]
         counts = {"acknowledged": len(messages), "lost": len(lost), "undelivered": len(waiting)}
-        acknowledged = f"{len(messages)} messages that {_broker_text(recording)} acknowledged"
+
+        all_messages_text = f"{len(messages)} messages that {_broker_text(recording)} acknowledged"
         if not waiting:
-            return passed(f"The consumers received all {acknowledged}.", **counts)
+            return passed(f"The consumers received all {all_messages_text}.", **counts)
         if lost:
             return overdue(
-                f"{len(lost)} of {acknowledged} were lost.",
+                f"{len(lost)} of {all_messages_text} were lost.",
                 *map(_loss_evidence, lost[:MAX_EXAMPLES]),
                 since_ns=lost[0].acknowledgement.time,
                 waits_for={message.consumer for message in lost},
                 **counts,
             )
 
-        why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
-        if any(message.is_kept for message in waiting):  # The broker did its part. The consumer may have refused.
-            more_time = time_advice({"grace": 2 * max(recording.info.grace, recording.info.recovery)})
-            return untested(f"{why} {REDELIVER if dead_letters(recording) else more_time}", **counts)
-        # A queue that still moves is not stuck, so count from its last delivery.
-        last_delivery_ns = max(message.consumed_ns or 0 for message in messages)
-        since_ns = max(waiting[0].acknowledgement.time, last_delivery_ns)
-        consumers = {message.consumer for message in waiting}
-        return overdue(why, since_ns=since_ns, waits_for=consumers, **counts)
+        return _judge_waiting_messages(recording, messages, waiting, counts)
 
 
-def _excess_delivery(recording: Recording) -> Redelivered | None:
-    if (limit := recording.info.int_option("max_deliveries")) is None:
+def _judge_waiting_messages(
+    recording: Recording,
+    messages: list[AcknowledgedMessage],
+    waiting: list[AcknowledgedMessage],
+    counts: dict[str, int],
+) -> CheckResult:
+    """Judge the messages that have not arrived, although nothing shows that the broker lost them."""
+    why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
+    if any(message.is_held_by_broker for message in waiting):
+        # The broker still has a message and can deliver it again. Perhaps the consumer refused it.
+        return untested(f"{why} {_held_message_advice(recording)}", **counts)
+
+    # A queue that still delivers other messages is slow, but not stuck. So the wait counts from its last delivery.
+    last_delivery_ns = max(message.processed_ns or 0 for message in messages)
+    since_ns = max(waiting[0].acknowledgement.time, last_delivery_ns)
+    consumers = {message.consumer for message in waiting}
+    return overdue(why, since_ns=since_ns, waits_for=consumers, **counts)
+
+
+def _held_message_advice(recording: Recording) -> str:
+    """Say how to change the experiment, so that the broker can deliver the messages that it still holds."""
+    if dead_letters(recording):
+        return REDELIVER_ADVICE  # More time does not help a dead letter.
+    # We cannot know how long the delivery will take. This grace period was too short, so suggest twice as much.
+    # If it was even shorter than the time that the system may need to recover from a fault, double that time instead.
+    return time_advice({"grace": 2 * max(recording.info.grace, recording.info.recovery)})
+
+
+def _find_excess_delivery(recording: Recording) -> Redelivered | None:
+    """Find a message that was delivered more often than `max_deliveries` allows."""
+    limit = recording.info.int_option("max_deliveries")
+    if limit is None:
         return None
+    # `nth` counts the earlier attempts. With a limit of 3, a delivery after 3 attempts is one too many.
     return next((event for event in events_of(recording, Redelivered) if event.nth >= limit), None)
 
 
-def _ignored_dead_letter(recording: Recording) -> MessageEvent | None:
+def _find_ignored_dead_letter(recording: Recording) -> MessageEvent | None:
     """Find a dead letter that stayed untouched after an operator's `redeliver` command to its node."""
+    command_ns = _binding_redeliver_commands(recording)
+    for event in final_message_states(recording):
+        if isinstance(event, DeadLettered) and event.time < command_ns.get(event.node, 0):
+            return event
+    return None
+
+
+def _binding_redeliver_commands(recording: Recording) -> dict[str, int]:
+    """Return when each node got its last `redeliver` command.
+
+    A node that restarted afterwards is left out, because it may have crashed before it could obey.
+    """
     command_ns: dict[str, int] = {}
     for fault in recording.faults:
         if fault.phase == "applied" and fault.details.get("command") == "redeliver":
             command_ns |= dict.fromkeys(fault.targets, fault.time)
     for start in events_of(recording, Started):
-        if start.time >= command_ns.get(start.node, NEVER):
-            del command_ns[start.node]  # The node may have crashed before it could obey.
+        if start.node in command_ns and start.time >= command_ns[start.node]:
+            del command_ns[start.node]
+    return command_ns
 
-    for event in final_message_states(recording):
-        if isinstance(event, DeadLettered) and event.time < command_ns.get(event.node, 0):
-            return event
-    return None
+
+def _report_stuck_message(
+    recording: Recording, event: MessageEvent, why: str, evidence_text: str, counts: dict[str, int]
+) -> CheckResult:
+    """Report a message that has not moved since this event."""
+    evidence = event_evidence(event, evidence_text)
+    finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
+    return untested_if_disk_lost(recording, finding)
 
 
 def _loss_evidence(message: AcknowledgedMessage) -> Evidence:

@@ -1,199 +1,167 @@
-"""Splits a history into independent objects for the consistency checks, and their calls into steps.
+"""Splits a history into independent objects, so that a check can judge each object on its own.
 
-A history has one object with bare values, or several with `[key, value]` in every operation. There are two exceptions.
-Registers that appear in one transaction form one object, and the value of a mutex operation names either the mutex or
-the client.
+An *object* is one register, queue, set or mutex. Its *model* says how it behaves without concurrency. A history has no
+field for the object of an operation. Instead, the object is part of the operation's value, in one of these layouts:
 
-An *object* is one register, queue, set or mutex, and its *model* says how it behaves without concurrency. A *step* is a
-call, reduced to what the search for a valid order needs.
+    layout           operations                                 objects
+    BARE             write 5, read 5                            "the register"
+    KEYED            write ["x", 5], read ["y", 3]              "x" and "y"
+    ONE_MUTEX        acquire, release                           "the mutex"
+    NAMED_MUTEXES    acquire "a", acquire "b"                   "a" and "b"
+    TRANSACTIONS     txn [["w", "x", 5], ["r", "y", 3]]         "x, y", because one transaction uses both
 
-    write 5, read 5                               one object: "the register"
-    write ["x", 5], read ["y", 3]                 two objects: "x" and "y"
-    txn [["w", "x", 5], ["r", "y", 3]]            one object: "x, y"
+`layout_of` decides which layout a history has, and `objects_of` groups its calls accordingly.
 """
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
+from enum import Enum, auto
 from typing import Any
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.linearizable_models import MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
-from chaosctl.checkers.linearizable_plan import Step
+from chaosctl.checkers.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.recording import Recording, RunInfo
-from chaosctl.history.registers import is_pair
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import Operation
+from chaosctl.history.registers import is_key_value_pair
 
-Objects = dict[Any, list[Call]]
-"""The calls of each object, by key."""
+ObjectKey = Hashable
+"""The key of an object in the history, or a name such as "the register" if it has none."""
 
-
-def model_of(calls: Sequence[Call]) -> Model | None:
-    """Return the first of MODELS that fits all calls, or None."""
-    names = {call.invoked.f for call in calls}
-    for model_type in MODELS.values():
-        model = model_type()
-        if names <= model.operations and accepts(model, calls):
-            return model
-    return None
+Objects = dict[ObjectKey, list[Call]]
+"""The calls of each object."""
 
 
-def accepts(model: Model, calls: Sequence[Call]) -> bool:
-    """Return whether all arguments and results have a form that the model accepts."""
-    keyed = has_keys(calls, model)
-    for call in calls:
-        if isinstance(model, MultiRegister) and not model.accepts("txn", call.invoked.value):
-            return False  # Even a failed transaction is needed to group the registers.
-        if call.invoked.f in model.answers:
-            if call.outcome != "ok":
-                continue
-            value = call.result
-        else:
-            value = call.invoked.value
-        if keyed:
-            if not is_pair(value):
-                return False
-            value = value[1]
-        if not model.accepts(call.invoked.f, value):
-            return False
-    return True
+# Which layout a history has.
 
 
-def objects_of(calls: list[Call], model: Model) -> Objects:
-    """Group calls by object. Without keys there is one object, with a name such as "the register"."""
+class Layout(Enum):
+    """How the value of an operation names its object. The table above has an example of each."""
+
+    BARE = auto()
+    KEYED = auto()
+    ONE_MUTEX = auto()
+    NAMED_MUTEXES = auto()
+    TRANSACTIONS = auto()
+
+
+def layout_of(calls: Iterable[Call], model: Model) -> Layout:
+    """Return the layout of a history. The user can state it with `model.keyed`. If that is None, we guess."""
     if isinstance(model, MultiRegister):
-        return _by_transaction(calls)
+        return Layout.TRANSACTIONS
     if isinstance(model, Mutex):
-        has_names = values_name_mutexes(calls, model)
-        return _grouped(calls, [hashable(call.invoked.value) if has_names else None for call in calls])
-    if has_keys(calls, model):
-        return _grouped(calls, [hashable(call.invoked.value[0]) for call in calls])
-    return {"the " + type(model).__name__.lower(): calls}
-
-
-def models_of(objects: Objects, model: Model, info: RunInfo) -> dict[Any, Model]:
-    """Return a model for each object that starts with the object's initial value."""
-    if not info.initial_by_key and info.initial is None:
-        return dict.fromkeys(objects, model)
-    if isinstance(model, MultiRegister):
-        return dict.fromkeys(objects, model.starting_with(_initial_registers(objects, info)))
-    initial = {key: info.initial_value(key) for key in objects}
-    return {key: model if value is None else model.starting_with(value) for key, value in initial.items()}
+        return Layout.NAMED_MUTEXES if values_name_mutexes(calls, model) else Layout.ONE_MUTEX
+    is_keyed = arguments_look_keyed(calls) if model.keyed is None else model.keyed
+    return Layout.KEYED if is_keyed else Layout.BARE
 
 
 def has_keys(calls: Iterable[Call], model: Model) -> bool:
-    """Return whether values are `[key, value]`. `model.keyed` decides if it is set, otherwise their shape."""
-    if isinstance(model, MultiRegister | Mutex):
-        return False
-    return arguments_look_keyed(calls) if model.keyed is None else model.keyed
+    """Return whether the value of every operation is `[key, value]`."""
+    return layout_of(calls, model) is Layout.KEYED
 
 
 def arguments_look_keyed(calls: Iterable[Call]) -> bool:
     """Return whether every argument has the shape `[key, value]`. This is a guess: a bare value may be a pair too."""
     for call in calls:
         argument = call.invoked.value
-        if not is_pair(argument):
+        if not is_key_value_pair(argument):
             return False
-        if call.invoked.f == "cas" and not is_pair(argument[1]):  # A bare cas is a pair too: [old, new].
+        # A compare-and-set without a key is a pair already: [old, new]. With a key, it is [key, [old, new]].
+        if call.invoked.f == "cas" and not is_key_value_pair(argument[1]):
             return False
     return True
 
 
 def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
-    """Return whether values name mutexes. If no two processes use the same value, they name clients instead."""
+    """Return whether the value of `acquire "a"` is the name of a mutex. It could also be the name of the client.
+
+    Several processes compete for a mutex, but each has a name of its own. So we guess that values name mutexes if every
+    operation has one, and two processes use the same.
+    """
     if isinstance(model, OwnerAwareMutex):
-        return False
+        return False  # Its values are always [owner, token].
     if model.keyed is not None:
         return model.keyed
-    users: dict[Hashable, set[int]] = defaultdict(set)
+
+    processes_by_value: dict[Hashable, set[int]] = defaultdict(set)
     for call in calls:
-        users[hashable(call.invoked.value)].add(call.invoked.process)
-    return None not in users and any(len(processes) > 1 for processes in users.values())
+        processes_by_value[hashable(call.invoked.value)].add(call.invoked.process)
+    if None in processes_by_value:
+        return False
+    return any(len(processes) > 1 for processes in processes_by_value.values())
 
 
-def recordings_of(recording: Recording, model: Model) -> dict[Any, Recording]:
-    """Split a keyed recording into one per object, with bare values."""
-    by_key = {}
+# The calls of each object.
+
+
+def objects_of(calls: list[Call], model: Model) -> Objects:
+    """Group calls by their object. The calls keep their order, and their values keep the key."""
+    match layout_of(calls, model):
+        case Layout.BARE:
+            return {f"the {type(model).__name__.lower()}": calls}
+        case Layout.KEYED:
+            keys = [hashable(call.invoked.value[0]) for call in calls]
+        case Layout.ONE_MUTEX:
+            keys = [None] * len(calls)
+        case Layout.NAMED_MUTEXES:
+            keys = [hashable(call.invoked.value) for call in calls]
+        case Layout.TRANSACTIONS:
+            keys = _register_group_names(calls)
+
+    objects: Objects = {}
+    for key, call in zip(keys, calls, strict=True):
+        objects.setdefault("the mutex" if key is None else key, []).append(call)
+    return objects
+
+
+def split_by_key(recording: Recording, model: Model) -> dict[ObjectKey, Recording]:
+    """Split a KEYED recording into one BARE recording per object, for checks that know nothing of keys."""
+    recordings = {}
     for key, calls in objects_of(calls_of(recording), model).items():
-        rows = [row for call in calls for row in call.rows]
-        bare = [replace(row, value=row.value[1] if is_pair(row.value) else None) for row in rows]
+        rows = [_without_key(row) for call in calls for row in call.rows]
+        rows.sort(key=lambda row: row.index)
         info = replace(recording.info, initial=recording.info.initial_value(key), initial_by_key={})
-        by_key[key] = Recording(info, sorted(bare, key=lambda row: row.index), faults=recording.faults)
-    return by_key
+        recordings[key] = Recording(info, rows, faults=recording.faults)
+    return recordings
 
 
-def steps_of(calls: list[Call], model: Model) -> list[Step]:
-    """Convert one object's calls to steps, numbered by their position in `calls`.
-
-    Failed operations and unanswered reads constrain nothing, and are left out.
-    """
-    keyed = has_keys(calls, model)
-    reads = model.reads
-    answers = model.answers
-    steps = []
-    for number, (invoked, completed, _) in enumerate(calls):
-        f = invoked.f
-        outcome = "info" if completed is None else completed.type
-        if outcome == "ok" and completed is not None:
-            value = (completed if f in answers else invoked).value
-            returned = completed.index
-        elif outcome == "fail" or f in reads:
-            continue
-        else:
-            value = invoked.value
-            returned = None
-
-        if keyed:
-            value = value[1]
-        if type(value) is not int:  # Saves a call for the most common type.
-            value = hashable(value)
-        if returned is None and f in answers:
-            value = model.without_answer(value)
-        steps.append(Step(number, f, value, invoked.index, returned))
-    return steps
+def _without_key(row: Operation) -> Operation:
+    """Return a row with its bare value. A completion that does not repeat `[key, value]` gets the value None."""
+    return replace(row, value=row.value[1] if is_key_value_pair(row.value) else None)
 
 
-def _registers_of(transaction: Call) -> list[Any]:
-    """Return the key of each [f, key, value] in a transaction."""
+# Transactions: registers that are used together form one object.
+
+
+def registers_of(transaction: Call) -> list[Any]:
+    """Return the keys that a transaction uses. Its argument is a list of ["r" or "w", key, value]."""
     return [part[1] for part in transaction.invoked.value or ()]
 
 
-def _initial_registers(objects: Objects, info: RunInfo) -> dict[Hashable, object]:
-    """Return the initial value of every register that a transaction uses."""
-    initial: dict[Hashable, object] = {}
-    for transactions in objects.values():
-        for transaction in transactions:
-            for key in _registers_of(transaction):
-                initial[hashable(key)] = info.initial_value(key)
-    return initial
+def _register_group_names(transactions: Sequence[Call]) -> list[str]:
+    """Return the name of each transaction's object, such as "x, y".
 
-
-def _grouped(calls: list[Call], keys: list[Hashable]) -> Objects:
-    by_key: Objects = defaultdict(list)
-    for key, call in zip(keys, calls, strict=True):
-        by_key["the mutex" if key is None else key].append(call)
-    return dict(by_key)
-
-
-def _by_transaction(calls: list[Call]) -> Objects:
-    """Group transactions that share registers, directly or through others (union-find)."""
+    If one transaction uses x and y, and another uses y and z, both act on the object "x, y, z". A union-find structure
+    forms these groups: each register points to a parent, and all registers of a group lead to the same root.
+    """
     parent: dict[Hashable, Hashable] = {}
 
-    def find(key: Hashable) -> Hashable:
-        while parent.setdefault(key, key) != key:
-            parent[key] = parent[parent[key]]  # Path halving.
-            key = parent[key]
-        return key
+    def find_root(register: Hashable) -> Hashable:
+        while parent[register] != register:
+            parent[register] = parent[parent[register]]  # Shorten the path, so that the next search is faster.
+            register = parent[register]
+        return register
 
-    keys_by_call = [list(map(hashable, _registers_of(call))) for call in calls]
-    for keys in keys_by_call:
-        for key in keys:
-            parent[find(key)] = find(keys[0])
+    register_lists = [list(map(hashable, registers_of(transaction))) for transaction in transactions]
+    for registers in register_lists:
+        for register in registers:
+            parent.setdefault(register, register)  # A new register starts as a group of its own.
+            parent[find_root(register)] = find_root(registers[0])
 
-    # Each group is named after its registers, such as "x, y".
-    members: dict[Hashable, list[str]] = defaultdict(list)
-    for key in parent:
-        members[find(key)].append(str(key))
-    labels = {root: ", ".join(sorted(names)) for root, names in members.items()}
-    return _grouped(calls, [labels[find(keys[0])] if keys else "nothing" for keys in keys_by_call])
+    members_by_root: dict[Hashable, list[str]] = defaultdict(list)
+    for register in parent:
+        members_by_root[find_root(register)].append(str(register))
+    name_by_root = {root: ", ".join(sorted(members)) for root, members in members_by_root.items()}
+    return [name_by_root[find_root(registers[0])] if registers else "nothing" for registers in register_lists]

@@ -4,7 +4,8 @@
 unique. Together they imply agreement, so they find a bug even in a run in which only one value happens to be chosen.
 
 A *slot* is one decision, and a *ballot* is the paper's proposal number. With a *promise*, an acceptor rules out all
-lower ballots, and reports what it has accepted so far. With three acceptors:
+lower ballots, and reports what it has accepted so far. A proposer needs the promises of a *quorum*, usually a majority.
+With three acceptors:
 
     n1 promises ballot 2, and reports "x" from ballot 1
     n2 promises ballot 2, and reports nothing
@@ -19,12 +20,13 @@ from typing import ClassVar, NamedTuple, Self
 
 import msgspec
 
-from chaosctl.checkers.check import ballot_text, event_evidence, hosts_of, timed_evidence, value_text
+from chaosctl.checkers.check import hosts_of
+from chaosctl.checkers.evidence import ballot_text, event_evidence, timed_evidence, value_text
 from chaosctl.history.event_types.consensus import Accepted, Ballot, Promised, ProposalEvent, Proposed, as_ballot
-from chaosctl.history.events import by_node, events_of, incarnation_of, key_of
+from chaosctl.history.events import events_of, group_by_node, incarnation_of, json_key
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import MessageRow
-from chaosctl.verdict.advice import too_few
+from chaosctl.verdict.advice import too_few_operations
 from chaosctl.verdict.result import CheckResult, Evidence, passed, violated
 
 
@@ -35,8 +37,8 @@ class PromiseKept:
 
     def judge(self, recording: Recording) -> CheckResult:
         events: list[Promised | Accepted] = events_of(recording, Promised, Accepted)
-        for node, emitted in by_node(events).items():
-            if violation := _broken_promise(node, emitted):
+        for node, acceptor_events in group_by_node(events).items():
+            if violation := _find_broken_promise(node, acceptor_events):
                 return violation
         accepted = sum(isinstance(event, Accepted) for event in events)
         return passed("No acceptor accepted a ballot below its promise.", accepted=accepted)
@@ -49,11 +51,12 @@ class OneValueABallot:
 
     def judge(self, recording: Recording) -> CheckResult:
         proposals = events_of(recording, Proposed)
+        # Proposals come first, so a `Proposed` is only ever compared with another `Proposed`.
         first_uses: dict[tuple[int, Ballot], ProposalEvent] = {}
         for event in (*proposals, *events_of(recording, Accepted)):
             first = first_uses.setdefault((event.slot, event.ballot), event)
-            is_other_proposer = isinstance(event, Proposed) and _process(first) != _process(event)
-            if is_other_proposer or key_of(first.value) != key_of(event.value):
+            is_other_proposer = isinstance(event, Proposed) and _incarnation_id(first) != _incarnation_id(event)
+            if is_other_proposer or json_key(first.value) != json_key(event.value):
                 why = f"Two proposals used ballot {ballot_text(event.ballot)}."
                 return violated(why, _proposal_evidence(first), _proposal_evidence(event))
         ballots = {(event.slot, event.ballot) for event in proposals}
@@ -66,26 +69,35 @@ class Adoption:
     needs: ClassVar[tuple[str, ...]] = ("messages", "quorum", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        quorum = recording.info.electors
+        quorum = recording.info.votes_needed
         assert quorum is not None, "guaranteed by `needs`"
         count = 0
-        for proposal in _proposals(recording):
+        for proposal in _proposals_in_messages(recording):
             count += 1
             if not proposal.is_allowed(quorum):
                 return proposal.violation(quorum)
         if not count:
-            return too_few(recording, "No value was proposed to the acceptors.")
+            return too_few_operations(recording, "No value was proposed to the acceptors.")
         return passed("Every proposal had the value that its promises require.", proposals=count)
 
 
-def _broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
+def _incarnation_id(event: ProposalEvent) -> tuple[str, int]:
+    """Identify the process that emitted an event. A restarted node is another proposer."""
+    return event.node, incarnation_of(event)
+
+
+def _proposal_evidence(event: ProposalEvent) -> Evidence:
+    return event_evidence(event, f"{event.name} {value_text(event.value)} under ballot {ballot_text(event.ballot)}")
+
+
+def _find_broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
     """Find an acceptance below an earlier promise among the events of one acceptor."""
-    highest: dict[int | None, Promised] = {}  # By slot. None stands for all slots.
+    highest_promises: dict[int | None, Promised] = {}  # By slot. None stands for all slots.
     for event in events:
         if isinstance(event, Promised):
-            highest[event.slot] = max(highest.get(event.slot, event), event, key=attrgetter("ballot"))
+            highest_promises[event.slot] = max(highest_promises.get(event.slot, event), event, key=attrgetter("ballot"))
             continue
-        promises = [highest[slot] for slot in (event.slot, None) if slot in highest]
+        promises = [highest_promises[slot] for slot in (event.slot, None) if slot in highest_promises]
         promise = max(promises, key=attrgetter("ballot"), default=None)
         if promise and event.ballot < promise.ballot:
             promised = f"promised ballot {ballot_text(promise.ballot)}"
@@ -94,7 +106,10 @@ def _broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult
     return None
 
 
-class _Round(NamedTuple):
+# Adoption, checked against the messages.
+
+
+class _Attempt(NamedTuple):
     """One attempt of a proposer to fill a slot."""
 
     proposer: str
@@ -103,34 +118,38 @@ class _Round(NamedTuple):
 
 
 class _Promise(NamedTuple):
-    """A `promise` message. `ballot` and `value` are the acceptor's last accepted proposal, or None."""
+    """A `promise` message. It reports the last proposal that the acceptor accepted, or None for both parts."""
 
-    round: _Round
+    attempt: _Attempt
     acceptor: str
-    ballot: Ballot | None
-    value: object
+    accepted_ballot: Ballot | None
+    accepted_value: object
     message_id: int
     delivered_ns: int = 0
+    """When it reached the proposer. The reader of the log fills this in when it finds the delivery."""
 
     @classmethod
     def from_row(cls, row: MessageRow) -> Self:
         body = msgspec.json.decode(row.body)
-        round_ = _Round(row.dest, body.get("slot", 0), as_ballot(body["ballot"]))
-        if (accepted := body.get("accepted")) is None:
-            return cls(round_, row.process, ballot=None, value=None, message_id=row.id)
-        return cls(round_, row.process, as_ballot(accepted["ballot"]), accepted["value"], row.id)
+        attempt = _Attempt(row.dest, body.get("slot", 0), as_ballot(body["ballot"]))
+        accepted = body.get("accepted")
+        if accepted is None:
+            return cls(attempt, row.process, accepted_ballot=None, accepted_value=None, message_id=row.id)
+        return cls(attempt, row.process, as_ballot(accepted["ballot"]), accepted["value"], message_id=row.id)
 
     def evidence(self) -> Evidence:
-        report = "nothing" if self.ballot is None else f"{value_text(self.value)} under {ballot_text(self.ballot)}"
-        promised = f"{self.acceptor} promised {ballot_text(self.round.ballot)}"
+        report = "nothing"
+        if self.accepted_ballot is not None:
+            report = f"{value_text(self.accepted_value)} under {ballot_text(self.accepted_ballot)}"
+        promised = f"{self.acceptor} promised {ballot_text(self.attempt.ballot)}"
         text = f"{promised} and reported {report}, delivered"
         return timed_evidence(text, self.delivered_ns, messages=(self.message_id,))
 
 
 class _Proposal(NamedTuple):
-    """The first `accept` message of a round and value, with the promises that had reached the proposer by then."""
+    """The first `accept` message of an attempt and value, with the promises that had reached the proposer by then."""
 
-    round: _Round
+    attempt: _Attempt
     value: object
     row: MessageRow
     promises: list[_Promise]
@@ -138,17 +157,24 @@ class _Proposal(NamedTuple):
     def is_allowed(self, quorum: int) -> bool:
         """Return whether some quorum of the promises reports nothing, or has this value under its highest ballot.
 
+        The proposer may have received more promises than it needed, and we do not know which of them it used. So we
+        count every acceptor that can be part of such a quorum. For example, n1 reports "x" under ballot 3, n2 reports
+        "y" under ballot 2, and n3 reports nothing. With a quorum of two, "y" is allowed, because n2 and n3 suffice.
+
         If an acceptor promised twice, the proposer may have used either answer.
         """
-        matching = [promise for promise in self.promises if key_of(promise.value) == key_of(self.value)]
-        ballots = [promise.ballot for promise in matching if promise.ballot is not None]
+        value_key = json_key(self.value)
+        matching = [promise for promise in self.promises if json_key(promise.accepted_value) == value_key]
+        ballots = [promise.accepted_ballot for promise in matching if promise.accepted_ballot is not None]
         highest = max(ballots, default=())  # The empty tuple is below every ballot.
-        lower = [promise for promise in self.promises if promise.ballot is None or promise.ballot < highest]
-        return len({promise.acceptor for promise in matching + lower}) >= quorum
+        overruled = [
+            promise for promise in self.promises if promise.accepted_ballot is None or promise.accepted_ballot < highest
+        ]
+        return len({promise.acceptor for promise in matching + overruled}) >= quorum
 
     def violation(self, quorum: int) -> CheckResult:
-        proposed = f"{self.round.proposer} proposed {value_text(self.value)}"
-        ballot = ballot_text(self.round.ballot)
+        proposed = f"{self.attempt.proposer} proposed {value_text(self.value)}"
+        ballot = ballot_text(self.attempt.ballot)
         count = len({promise.acceptor for promise in self.promises})
         if count < quorum:
             why = f"{proposed} under {ballot} with {count} of {quorum} required promises."
@@ -159,29 +185,25 @@ class _Proposal(NamedTuple):
         return violated(why, *(promise.evidence() for promise in self.promises), sent)
 
 
-def _proposals(recording: Recording) -> Iterator[_Proposal]:
-    """Read proposals from the message log, which shows what a proposer received even if it ignored that."""
+def _proposals_in_messages(recording: Recording) -> Iterator[_Proposal]:
+    """Yield each proposal, with the promises that its proposer had received.
+
+    We read the message log and not the proposer's events, because a faulty proposer may ignore a promise. The log has
+    one row when a message is sent and another when it is delivered. Only the first has the body.
+    """
     acceptors = hosts_of(recording, "acceptor")
-    in_transit: dict[int, _Promise] = {}
-    delivered: defaultdict[_Round, list[_Promise]] = defaultdict(list)
-    seen: set[tuple[_Round, bytes]] = set()
+    in_transit: dict[int, _Promise] = {}  # By the ID in the message log.
+    delivered: defaultdict[_Attempt, list[_Promise]] = defaultdict(list)
+    seen: set[tuple[_Attempt, bytes]] = set()  # A proposer sends each `accept` to all acceptors, and may repeat it.
     for row in recording.messages():
         if row.status == "sent" and row.type == "promise" and row.process in acceptors:
             in_transit[row.id] = _Promise.from_row(row)
         elif row.status == "delivered" and (promise := in_transit.pop(row.id, None)):
-            delivered[promise.round].append(promise._replace(delivered_ns=row.time))
+            delivered[promise.attempt].append(promise._replace(delivered_ns=row.time))
         elif row.status == "sent" and row.type == "accept":
             body = msgspec.json.decode(row.body)
-            round_ = _Round(row.process, body.get("slot", 0), as_ballot(body["ballot"]))
+            attempt = _Attempt(row.process, body.get("slot", 0), as_ballot(body["ballot"]))
             value = body.get("value")
-            if (round_, key_of(value)) not in seen:
-                seen.add((round_, key_of(value)))
-                yield _Proposal(round_, value, row, list(delivered[round_]))
-
-
-def _process(event: ProposalEvent) -> tuple[str, int]:
-    return event.node, incarnation_of(event)
-
-
-def _proposal_evidence(event: ProposalEvent) -> Evidence:
-    return event_evidence(event, f"{event.name} {value_text(event.value)} under ballot {ballot_text(event.ballot)}")
+            if (attempt, json_key(value)) not in seen:
+                seen.add((attempt, json_key(value)))
+                yield _Proposal(attempt, value, row, list(delivered[attempt]))

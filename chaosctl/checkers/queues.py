@@ -3,6 +3,9 @@
 `total-queue` follows jepsen.checker/total-queue. Jepsen calls every message lost that has not arrived by the end. Here
 it is lost only if a dequeue found the queue empty after the message was acknowledged.
 
+A dequeue is *indeterminate* if its client never learned the outcome. It may have taken a message that no client saw.
+A *drain* dequeues until the queue is empty, and returns all messages that it took.
+
 For example, after "a" and then "b" were enqueued and acknowledged, one client dequeues:
 
     a           b is *missing*: it may still be in the queue, so the result is unknown
@@ -21,14 +24,14 @@ from typing import Any, ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import operation_evidence, value_text
-from chaosctl.checkers.linearizable_models import Model, Queue
+from chaosctl.checkers.evidence import operation_evidence, value_text
+from chaosctl.checkers.linearizability.models import Model, Queue
 from chaosctl.checkers.objects import has_keys, objects_of
-from chaosctl.checkers.sentences import who
+from chaosctl.checkers.sentences import caller_name
 from chaosctl.checkers.values import hashable
-from chaosctl.history.calls import Call, answered, calls_of
+from chaosctl.history.calls import Call, calls_of, successful_calls
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import no_answer, too_few
+from chaosctl.verdict.advice import too_few_answers, too_few_operations
 from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
 
 MAX_SHOWN_CALLS = 3
@@ -47,6 +50,7 @@ class TotalQueue:
     rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:enqueue", "complete")
     is_strict: ClassVar[bool] = False
+    """Whether duplicated and overtaken messages fail the check."""
 
     def __init__(self, model: Model | None = None) -> None:
         self._model = model or Queue()
@@ -58,13 +62,13 @@ class TotalQueue:
 
     def _violation(self, tally: "_Tally") -> CheckResult | None:
         if tally.invented:
-            return _invented(tally.invented[0])
+            return _report_invented(tally.invented[0])
         if tally.lossy_queues:
-            return _lost(tally.lossy_queues[0], tally.lost, tally.acknowledged)
+            return _report_lost(tally.lossy_queues[0], tally.lost_count, tally.acknowledged_count)
         if self.is_strict and tally.duplicates:
-            return _duplicated(tally.duplicates[0])
+            return _report_duplicated(tally.duplicates[0])
         if self.is_strict and tally.overtaken:
-            return _reordered(*tally.overtaken[0])
+            return _report_reordered(*tally.overtaken[0])
         return None
 
 
@@ -84,23 +88,27 @@ class SingleDelivery:
     def judge(self, recording: Recording) -> CheckResult:
         calls = calls_of(recording)
         keyed = has_keys(calls, Queue())
-        queues = [_messages_of(queue_calls, keyed=keyed) for queue_calls in objects_of(calls, Queue()).values()]
-        if duplicates := [dequeues for messages in queues for dequeues in _repeated(messages)]:
-            return _duplicated(duplicates[0])
-        if received := sum(len(messages.received) for messages in queues):
-            return passed("No message came out of the queue twice.", received=received)
-        return too_few(recording, "No client received a message.")
+        queues = [_index_queue(queue_calls, keyed=keyed) for queue_calls in objects_of(calls, Queue()).values()]
+        for queue in queues:
+            if duplicates := _find_duplicates(queue):
+                return _report_duplicated(duplicates[0])
+
+        received = sum(len(queue.received) for queue in queues)
+        if not received:
+            return too_few_operations(recording, "No client received a message.")
+        return passed("No message came out of the queue twice.", received=received)
 
 
 @dataclass
-class _Messages:
+class _QueueHistory:
     """The enqueues and dequeues of one queue by message, each list in order of time."""
 
     sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     found_empty: list[Call] = field(default_factory=list)
-    unanswered: int = 0
-    """Number of indeterminate dequeues. Each may have taken a message."""
+    """The dequeues that found no message."""
+    indeterminate_dequeues: int = 0
+    """Each of them may have taken a message."""
 
     @property
     def missing(self) -> list[Call]:
@@ -109,17 +117,23 @@ class _Messages:
         for value, calls in self.sent.items():
             acknowledged = [call for call in calls if call.outcome == "ok"]
             times_received = len(self.received.get(value, ()))
+            # Clients may send equal messages. Each dequeue accounts for one of them.
             missing += acknowledged[times_received:]
         return sorted(missing, key=lambda call: call.invoked.index)
 
     @property
-    def lost(self) -> list[Call]:
-        """The missing messages that were acknowledged before a dequeue found the queue empty."""
-        last_empty = max((call.invoked.index for call in self.found_empty), default=-1)
-        return [call for call in self.missing if call.last.index < last_empty]
+    def overlooked(self) -> list[Call]:
+        """The missing messages that were acknowledged before a dequeue found the queue empty.
+
+        They are lost, unless indeterminate dequeues took them.
+        """
+        last_empty_row = max((call.invoked.index for call in self.found_empty), default=-1)
+        return [call for call in self.missing if call.last.index < last_empty_row]
 
 
 class _Delivery(NamedTuple):
+    """The two operations of one message."""
+
     enqueue: Call
     dequeue: Call
 
@@ -130,27 +144,28 @@ class _Tally:
     def __init__(self, recording: Recording, model: Model) -> None:
         calls = calls_of(recording)
         keyed = has_keys(calls, model)
-        self.queues: list[_Messages] = []
+        self.queues: list[_QueueHistory] = []
         self.invented: list[Call] = []
         for key, queue_calls in objects_of(calls, model).items():
-            queue = _messages_of(queue_calls, keyed=keyed)
+            queue = _index_queue(queue_calls, keyed=keyed)
             self.queues.append(queue)
             initial = hashable(recording.info.initial_value(key) or [])
-            self.invented += _never_sent(queue, initial=set(initial))
+            self.invented += _find_invented(queue, initial=set(initial))
 
-        self.duplicates = [dequeues for queue in self.queues for dequeues in _repeated(queue)]
-        self.overtaken = [pair for queue in self.queues for pair in _out_of_order(queue)]
-        self.lossy_queues = [queue for queue in self.queues if len(queue.lost) > queue.unanswered]
+        self.duplicates = [dequeues for queue in self.queues for dequeues in _find_duplicates(queue)]
+        self.overtaken = [pair for queue in self.queues for pair in _find_overtaken(queue)]
+        self.lossy_queues = [queue for queue in self.queues if len(queue.overlooked) > queue.indeterminate_dequeues]
         """Queues that lack more messages than their indeterminate dequeues can have taken."""
-        self.lost = sum(len(queue.lost) for queue in self.lossy_queues)
-        self.acknowledged = len(answered(recording, "enqueue"))
-        self.received = sum(len(dequeues) for queue in self.queues for dequeues in queue.received.values())
+
+        self.lost_count = sum(len(queue.overlooked) for queue in self.lossy_queues)
+        self.acknowledged_count = len(successful_calls(recording, "enqueue"))
+        self.received_count = sum(len(dequeues) for queue in self.queues for dequeues in queue.received.values())
 
     def counts(self) -> dict[str, int]:
         return {
-            "acknowledged": self.acknowledged,
-            "received": self.received,
-            "lost": self.lost,
+            "acknowledged": self.acknowledged_count,
+            "received": self.received_count,
+            "lost": self.lost_count,
             "duplicated": len(self.duplicates),
             "reordered": len(self.overtaken),
             "never_sent": len(self.invented),
@@ -160,135 +175,160 @@ class _Tally:
 def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
     """Pass a history without violations only if every acknowledged message was received."""
     missing = sum(len(queue.missing) for queue in tally.queues)
-    if not tally.received:
-        return too_few(recording, "Nothing was compared: no client received a message.")
-    if any(queue.lost for queue in tally.queues):
-        unanswered = sum(queue.unanswered for queue in tally.queues)
-        why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
-        return no_answer(recording, why)
+    if not tally.received_count:
+        return too_few_operations(recording, "Nothing was compared: no client received a message.")
+    if any(queue.overlooked for queue in tally.queues):
+        indeterminate = sum(queue.indeterminate_dequeues for queue in tally.queues)
+        why = f"Missing messages: {missing}. Unanswered dequeues ({indeterminate}) may have taken them."
+        return too_few_answers(recording, why)
     if missing:
         return untested(
             f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty. "
             "Dequeue until it is empty."
         )
-    why = f"All {tally.acknowledged} acknowledged messages came out of the queue."
+    why = f"All {tally.acknowledged_count} acknowledged messages came out of the queue."
     if tally.duplicates or tally.overtaken:
         why += f" {len(tally.duplicates)} came more than once, {len(tally.overtaken)} out of order."
     return passed(why)
 
 
-def _messages_of(calls: list[Call], *, keyed: bool) -> _Messages:
+# From calls to the history of one queue.
+
+
+def _index_queue(calls: list[Call], *, keyed: bool) -> _QueueHistory:
     """Index the calls of one queue. With `keyed`, values are `[queue, message]`."""
-    messages = _Messages()
+    queue = _QueueHistory()
     for call in calls:
-        value = _message_in(call.result, keyed=keyed)
+        result = _without_queue_name(call.result, keyed=keyed)
         if call.invoked.f == "enqueue":
-            sent = _message_in(call.invoked.value, keyed=keyed)
-            messages.sent[hashable(sent)].append(call)
+            sent = _without_queue_name(call.invoked.value, keyed=keyed)
+            queue.sent[hashable(sent)].append(call)
         elif call.invoked.f == "dequeue":
-            _record_dequeue(messages, call, [] if value is None else [value])
+            _record_dequeue(queue, call, [] if result is None else [result])
         else:  # A drain returns a list of messages.
-            _record_dequeue(messages, call, value or [])
-    for dequeues in messages.received.values():
+            _record_dequeue(queue, call, result or [])
+    for dequeues in queue.received.values():
         dequeues.sort(key=lambda call: call.last.index)
-    return messages
+    return queue
 
 
-def _message_in(value: Any, *, keyed: bool) -> Any:
+def _without_queue_name(value: Any, *, keyed: bool) -> Any:
     """Return an argument or a result without the name of its queue. None if there is no result."""
     if not keyed:
         return value
     return value[1] if value else None
 
 
-def _record_dequeue(messages: _Messages, call: Call, values: list[object]) -> None:
-    """Record what a dequeue or drain received. A successful drain always ends at an empty queue."""
+def _record_dequeue(queue: _QueueHistory, call: Call, values: list[object]) -> None:
+    """Record what a dequeue or drain received, and whether it found the queue empty."""
     for value in values:
-        messages.received[hashable(value)].append(call)
+        queue.received[hashable(value)].append(call)
     if call.outcome == "info":
-        messages.unanswered += 1
-    elif call.outcome == "ok":
-        if not values or call.invoked.f == "drain":
-            messages.found_empty.append(call)
-    elif not call.error or EMPTY_QUEUE_ERROR.search(call.error):
-        messages.found_empty.append(call)
+        queue.indeterminate_dequeues += 1
+    elif _shows_empty_queue(call, values):
+        queue.found_empty.append(call)
 
 
-def _value(call: Call) -> object:
-    return call.invoked.value if call.invoked.f == "enqueue" else call.result
+def _shows_empty_queue(call: Call, values: list[object]) -> bool:
+    """Return whether a dequeue or drain with a known outcome found the queue empty."""
+    if call.outcome == "ok":
+        return not values or call.invoked.f == "drain"  # A drain stops only at an empty queue.
+    # Some clients report an empty queue as a failure. Any other error says nothing about the queue.
+    return not call.error or EMPTY_QUEUE_ERROR.search(call.error) is not None
 
 
-def _never_sent(messages: _Messages, initial: set[Hashable]) -> Iterator[Call]:
+# Anomalies in one queue.
+
+
+def _find_invented(queue: _QueueHistory, initial: set[Hashable]) -> Iterator[Call]:
     """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
-    for value, (dequeue, *_) in messages.received.items():
-        enqueues = (call for call in messages.sent.get(value, ()) if call.outcome != "fail")
+    for value, (dequeue, *_) in queue.received.items():
+        enqueues = (call for call in queue.sent.get(value, ()) if call.outcome != "fail")
         if value not in initial and not any(call.invoked.index < dequeue.last.index for call in enqueues):
             yield dequeue
 
 
-def _out_of_order(messages: _Messages) -> list[tuple[_Delivery, _Delivery]]:
+def _find_overtaken(queue: _QueueHistory) -> list[tuple[_Delivery, _Delivery]]:
     """Return each overtaken message, with one that overtook it.
 
     Only certain cases count: both values are unique, and neither the enqueues nor the dequeues overlap.
     """
     deliveries = [
-        _Delivery(calls[0], messages.received[value][0])
-        for value, calls in messages.sent.items()
-        if len(calls) == 1 and calls[0].completed is not None and value in messages.received
+        _Delivery(calls[0], queue.received[value][0])
+        for value, calls in queue.sent.items()
+        if len(calls) == 1 and value in queue.received
     ]
     deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
 
-    earliest = list(deliveries)  # earliest[i] is the first to be received among deliveries[i:].
-    for i in reversed(range(len(earliest) - 1)):
-        earliest[i] = min(earliest[i + 1], earliest[i], key=lambda delivery: delivery.dequeue.last.index)
+    # A message is overtaken if one that was sent after its acknowledgement was received before its dequeue began.
+    # We need not try every later message: if any of them overtook it, the first to be received did.
+    # first_received[i] is that message among deliveries[i:].
+    first_received = list(deliveries)
+    for i in reversed(range(len(deliveries) - 1)):
+        candidates = first_received[i + 1], deliveries[i]
+        first_received[i] = min(candidates, key=lambda delivery: delivery.dequeue.last.index)
 
-    # Of all messages sent after one was acknowledged, it is enough to look at the first to be received.
-    sent = [delivery.enqueue.invoked.index for delivery in deliveries]
+    enqueue_rows = [delivery.enqueue.invoked.index for delivery in deliveries]
     overtaken = []
     for delivery in deliveries:
-        later = bisect_left(sent, delivery.enqueue.last.index)
-        if later < len(earliest) and earliest[later].dequeue.last.index < delivery.dequeue.invoked.index:
-            overtaken.append((delivery, earliest[later]))
+        if delivery.enqueue.outcome != "ok":
+            continue  # An indeterminate enqueue may take effect at any later time, so nothing can overtake it.
+        first_sent_later = bisect_left(enqueue_rows, delivery.enqueue.last.index)
+        if first_sent_later == len(deliveries):
+            continue
+        rival = first_received[first_sent_later]
+        if rival.dequeue.last.index < delivery.dequeue.invoked.index:
+            overtaken.append((delivery, rival))
     return overtaken
 
 
-def _repeated(messages: _Messages) -> list[list[Call]]:
+def _find_duplicates(queue: _QueueHistory) -> list[list[Call]]:
     """Return the dequeues of each message that came out more often than it was sent."""
     repeated = []
-    for value, dequeues in messages.received.items():
-        times_sent = len(messages.sent.get(value, ()))
+    for value, dequeues in queue.received.items():
+        times_sent = len(queue.sent.get(value, ()))
         if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
             repeated.append(dequeues)
     return repeated
 
 
-def _invented(received: Call) -> CheckResult:
-    what = f"{who(received)} received {value_text(_value(received))}, which no client had sent"
-    return violated(f"{what}.", operation_evidence(received.last, what))
+# Reports.
 
 
-def _lost(messages: _Messages, count: int, acknowledged: int) -> CheckResult:
+def _message_of(call: Call) -> object:
+    """Return what an enqueue sent, or what a dequeue received."""
+    return call.invoked.value if call.invoked.f == "enqueue" else call.result
+
+
+def _report_invented(dequeue: Call) -> CheckResult:
+    text = f"{caller_name(dequeue)} received {value_text(_message_of(dequeue))}, which no client had sent"
+    return violated(f"{text}.", operation_evidence(dequeue.last, text))
+
+
+def _report_lost(queue: _QueueHistory, count: int, acknowledged: int) -> CheckResult:
     """Report `count` lost messages, with evidence from one queue."""
-    shown = [
-        operation_evidence(call.last, f"{who(call)} sent {value_text(_value(call))}: ok")
-        for call in messages.lost[:MAX_SHOWN_CALLS]
+    evidence = [
+        operation_evidence(call.last, f"{caller_name(call)} sent {value_text(_message_of(call))}: ok")
+        for call in queue.overlooked[:MAX_SHOWN_CALLS]
     ]
-    empty = max(messages.found_empty, key=lambda call: call.invoked.index)
+    last_empty = max(queue.found_empty, key=lambda call: call.invoked.index)
     why = f"{count} of {acknowledged} acknowledged messages never came out of the queue."
-    return violated(why, *shown, operation_evidence(empty.last, f"{who(empty)} found the queue empty"))
-
-
-def _duplicated(calls: list[Call]) -> CheckResult:
-    why = f"{value_text(_value(calls[0]))} came out of the queue {len(calls)} times."
     return violated(
-        why, *(operation_evidence(call.last, f"{who(call)} received it") for call in calls[:MAX_SHOWN_CALLS])
+        why, *evidence, operation_evidence(last_empty.last, f"{caller_name(last_empty)} found the queue empty")
     )
 
 
-def _reordered(late: _Delivery, early: _Delivery) -> CheckResult:
-    value = value_text(_value(late.enqueue))
-    other = value_text(_value(early.enqueue))
-    why = f"{other} came out of the queue before {value}, and was sent after it."
-    first = operation_evidence(early.dequeue.last, f"{who(early.dequeue)} received {other}")
-    second = operation_evidence(late.dequeue.last, f"{who(late.dequeue)} received {value}")
+def _report_duplicated(calls: list[Call]) -> CheckResult:
+    why = f"{value_text(_message_of(calls[0]))} came out of the queue {len(calls)} times."
+    return violated(
+        why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in calls[:MAX_SHOWN_CALLS])
+    )
+
+
+def _report_reordered(overtaken: _Delivery, overtaker: _Delivery) -> CheckResult:
+    overtaken_text = value_text(_message_of(overtaken.enqueue))
+    overtaker_text = value_text(_message_of(overtaker.enqueue))
+    why = f"{overtaker_text} came out of the queue before {overtaken_text}, and was sent after it."
+    first = operation_evidence(overtaker.dequeue.last, f"{caller_name(overtaker.dequeue)} received {overtaker_text}")
+    second = operation_evidence(overtaken.dequeue.last, f"{caller_name(overtaken.dequeue)} received {overtaken_text}")
     return violated(why, first, second)

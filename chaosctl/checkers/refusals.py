@@ -16,13 +16,14 @@ from collections.abc import Iterable
 from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
-from chaosctl.checkers.check import client_name, event_evidence, legs_text, operation_evidence
-from chaosctl.history.balances import is_on_server, legs_of, opening_balances, transfer_calls
+from chaosctl.checkers.evidence import client_name, event_evidence, legs_text, operation_evidence
+from chaosctl.history.balances import legs_of, opening_balances, transfer_calls, uses_database_server
 from chaosctl.history.calls import Call
-from chaosctl.history.downtimes import NEVER, nodes_with_disk_loss
+from chaosctl.history.downtimes import nodes_with_disk_loss
 from chaosctl.history.event_types.transactions import Aborted, Committed, Damaged, Decided, Prepared, TransactionEvent
 from chaosctl.history.events import events_of, incarnation_of
 from chaosctl.history.recording import Recording, cached_per_recording
+from chaosctl.history.records import END_OF_TIME
 from chaosctl.history.transactions import Branch, branches_of
 from chaosctl.verdict.result import CheckResult, passed, violated
 
@@ -40,21 +41,29 @@ class RefusalsJustified:
         refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
         damage = events_of(recording, Damaged)
         if refusals and (damage or nodes_with_disk_loss(recording)):
-            # Not `untested`: a node that lost a deposit is right to refuse, and the loss is for other checks to judge.
+            # A node that lost a deposit is right to refuse a withdrawal. Other checks judge the loss itself, so this
+            # one passes instead of leaving the result unknown.
             return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
 
         requests = _UnsuccessfulRequests(transfer_calls(recording))
         for refusal in refusals:
             candidates = requests.candidates(refusal)
             if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
-                request = candidates[-1].invoked
-                what = legs_text(legs_of(candidates[-1]))
-                return violated(
-                    f"{refusal.node} refused to move {what}, but the accounts allowed it.",
-                    operation_evidence(request, f"{client_name(request)} asked {request.node} to move {what}"),
-                    event_evidence(refusal, "refused this"),
-                )
+                return _report_needless_refusal(refusal, candidates[-1])
         return passed("Every refusal had a reason.", refused=len(refusals))
+
+
+def _report_needless_refusal(refusal: Decided, call: Call) -> CheckResult:
+    request = call.invoked
+    transfer_text = legs_text(legs_of(call))
+    return violated(
+        f"{refusal.node} refused to move {transfer_text}, but the accounts allowed it.",
+        operation_evidence(request, f"{client_name(request)} asked {request.node} to move {transfer_text}"),
+        event_evidence(refusal, "refused this"),
+    )
+
+
+# Which request was refused, and whether the accounts explain it.
 
 
 class _UnsuccessfulRequests:
@@ -66,16 +75,20 @@ class _UnsuccessfulRequests:
         self._longest_ns = max((call.last.time - call.invoked.time for call in self._failed), default=0)
 
     def candidates(self, refusal: Decided) -> list[Call]:
-        """Return the requests that a refusal may belong to. A `gid` usually starts with the name of the client."""
+        """Return the requests that a refusal may belong to, in the order in which they were sent.
+
+        The history has no `gid`, so we take all requests that were in progress. But a `gid` usually starts with the
+        name of its client, as in "c1-7". If some of the requests are from that client, only they are candidates.
+        """
         # A failed request that was in progress got its answer at most `_longest_ns` after the refusal.
         start = bisect_left(self._failed, refusal.time, key=_answered_ns)
         end = bisect_right(self._failed, refusal.time + self._longest_ns, key=_answered_ns)
-        unanswered = self._indeterminate + self._failed[start:end]
+        not_ended = self._indeterminate + self._failed[start:end]
 
-        in_progress = [call for call in unanswered if call.invoked.time <= refusal.time]
+        in_progress = [call for call in not_ended if call.invoked.time <= refusal.time]
         in_progress.sort(key=lambda call: call.invoked.index)
-        of_client = [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")]
-        return of_client or in_progress
+        same_client = [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")]
+        return same_client or in_progress
 
 
 def _answered_ns(call: Call) -> int:
@@ -110,8 +123,11 @@ def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: i
     return lowest, highest
 
 
+# The balance of an account over time.
+
+
 class _Change(NamedTuple):
-    """The amount that one branch adds to an account. A step that did not happen has the time NEVER."""
+    """The amount that one branch adds to an account. A step that did not happen has the time END_OF_TIME."""
 
     amount: int
     prepared_ns: int
@@ -132,6 +148,7 @@ class _RunningTotal:
         self._totals = list(accumulate((amount for _, amount in ordered), initial=0))
 
     def before(self, time_ns: int) -> int:
+        """Return the sum of the amounts before this time."""
         return self._totals[bisect_left(self._times_ns, time_ns)]
 
 
@@ -139,11 +156,13 @@ class _PendingTotal:
     """Sums up the changes that are prepared, but neither committed nor aborted."""
 
     def __init__(self, changes: list[_Change]) -> None:
+        # A change without a prepare begins when it ends, so that every change is added before it is subtracted.
         self._begun = _RunningTotal((min(change.prepared_ns, change.ended_ns), change.amount) for change in changes)
         self._ended = _RunningTotal((change.ended_ns, change.amount) for change in changes)
 
     def during(self, start_ns: int, end_ns: int) -> int:
         """Return the sum of those that were pending at some moment of a closed interval."""
+        # Take all that had begun by the end of the interval, without those that had ended before its start.
         return self._begun.before(end_ns + 1) - self._ended.before(start_ns)
 
 
@@ -164,14 +183,30 @@ def _account_histories(recording: Recording) -> dict[str, _AccountHistory]:
 def _changes_by_account(recording: Recording) -> dict[str, list[_Change]]:
     changes: dict[str, list[_Change]] = {}
     for branch in branches_of(recording):
-        # After a crash, or on a database server, a prepare may have happened at any time before its event.
-        was_delayed = any(event.incarnation != incarnation_of(event) for event in branch.all(Prepared))
-        prepared_ns = 0 if was_delayed or is_on_server(recording) else _first_ns(branch, Prepared)
+        prepared_ns = _earliest_prepare_ns(recording, branch)
         for account, amount in (branch.effects or {}).items():
-            change = _Change(amount, prepared_ns, _first_ns(branch, Committed), _first_ns(branch, Aborted))
+            change = _Change(
+                amount,
+                prepared_ns,
+                committed_ns=_first_event_ns(branch, Committed),
+                aborted_ns=_first_event_ns(branch, Aborted),
+            )
             changes.setdefault(account, []).append(change)
     return changes
 
 
-def _first_ns(branch: Branch, step: type[TransactionEvent]) -> int:
-    return min((event.time for event in branch.all(step)), default=NEVER)
+def _earliest_prepare_ns(recording: Recording, branch: Branch) -> int:
+    """Return the earliest time at which a branch may have been prepared.
+
+    Usually that is the time of its event. But a node that crashes may send the event only after its restart, and a
+    database server prepares before its node reports it. Then we assume time 0, which can only widen the bounds.
+    """
+    # `event.incarnation` counts the node's restarts when it sent the event, and `incarnation_of` when it emitted it.
+    was_sent_late = any(event.incarnation != incarnation_of(event) for event in branch.events_of_type(Prepared))
+    if was_sent_late or uses_database_server(recording):
+        return 0
+    return _first_event_ns(branch, Prepared)
+
+
+def _first_event_ns(branch: Branch, step: type[TransactionEvent]) -> int:
+    return min((event.time for event in branch.events_of_type(step)), default=END_OF_TIME)

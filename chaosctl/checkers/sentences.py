@@ -1,19 +1,27 @@
-"""Describes calls in words, for the reasons and the evidence of checks."""
+"""Describes the operations of clients in words, for the reasons and the evidence of the consistency checks.
+
+Clients have names such as c5, and nodes such as n5. For example:
+
+    c5 wrote 42 to key 1 through n5
+    c2 replaced 42 with 7 in key 1 through n3, no answer
+    c1 read 7 from key 1 through n2
+    c4 completed dequeue through n1: "a"
+"""
 
 from collections.abc import Hashable
 from typing import Any
 
-from chaosctl.checkers.check import client_name, value_text
-from chaosctl.checkers.linearizable_models import MODELS
+from chaosctl.checkers.evidence import client_name, value_text
+from chaosctl.checkers.linearizability.models import MODELS
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call
-from chaosctl.history.registers import is_pair
+from chaosctl.history.registers import is_key_value_pair
 
-ANSWERING = frozenset().union(*(model.answers for model in MODELS.values()))
+OPERATIONS_WITH_RESULT = frozenset().union(*(model.result_operations for model in MODELS.values()))
 """Operations whose result is always shown, even if it is null."""
 
 
-def who(call: Call) -> str:
+def caller_name(call: Call) -> str:
     """Return the name of a call's client, such as "c5" or "process 4"."""
     return client_name(call.invoked)
 
@@ -28,32 +36,55 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     argument = _without_key(call.invoked.value, key)
     result = _without_key(call.result, key)
     is_answered = call.outcome == "ok"
-    has_result = is_answered and (f in ANSWERING or call.result not in (None, call.invoked.value))
+    has_result = _has_result_to_show(call)
 
     node = call.last.node or call.invoked.node
     through = f" through {node}" if node else ""
     request = f if argument is None else f"{f} {value_text(argument)}"
-    unanswered = ", no answer" if mark_unanswered and not is_answered else ""
+    no_answer_mark = ", no answer" if mark_unanswered and not is_answered else ""
 
     def key_text(preposition: str) -> str:
+        """Return " to key 1" for the preposition "to", or nothing if the call has no key."""
         return f" {preposition} key {value_text(key)}" if _starts_with_key(call.invoked.value, key) else ""
 
+    caller = caller_name(call)
     if f in ("write", "put") and not has_result:
-        return f"{who(call)} wrote {value_text(argument)}{key_text('to')}{through}{unanswered}"
-    if f == "cas" and is_pair(argument) and not has_result:
+        return f"{caller} wrote {value_text(argument)}{key_text('to')}{through}{no_answer_mark}"
+    if f == "cas" and is_key_value_pair(argument) and not has_result:
         old, new = map(value_text, argument)
-        return f"{who(call)} replaced {old} with {new}{key_text('in')}{through}{unanswered}"
+        return f"{caller} replaced {old} with {new}{key_text('in')}{through}{no_answer_mark}"
     if not is_answered:
         to_node = f" to {node}" if node else ""
-        return f"{who(call)} sent {request}{key_text('for')}{to_node} and got no answer"
+        return f"{caller} sent {request}{key_text('for')}{to_node} and got no answer"
     if f in ("read", "get"):
-        return f"{who(call)} read {value_text(result)}{key_text('from')}{through}"
-    completed = f"{who(call)} completed {request}{key_text('on')}{through}"
-    return f"{completed}: {value_text(result)}" if has_result else completed
+        return f"{caller} read {value_text(result)}{key_text('from')}{through}"
+    completion = f"{caller} completed {request}{key_text('on')}{through}"
+    return f"{completion}: {value_text(result)}" if has_result else completion
+
+
+def read_text(read: Call) -> str:
+    """Describe a successful read of [key, value] by its node: "n1 returned 5 for key 1"."""
+    key, value = read.result
+    return f"{read.invoked.node} returned {value_text(value)} for key {value_text(key)}"
+
+
+def read_summary(read: Call) -> str:
+    """Like `read_text`, but give only the size of a set."""
+    key, value = read.result
+    if isinstance(value, list):
+        return f"{read.invoked.node} returned {len(value)} elements for key {value_text(key)}"
+    return read_text(read)
+
+
+def _has_result_to_show(call: Call) -> bool:
+    """Return whether the result adds anything. That of a write is usually null or a copy of its argument."""
+    if call.outcome != "ok":
+        return False
+    return call.invoked.f in OPERATIONS_WITH_RESULT or call.result not in (None, call.invoked.value)
 
 
 def _starts_with_key(value: Any, key: Hashable) -> bool:
-    return key is not None and is_pair(value) and hashable(value[0]) == key
+    return key is not None and is_key_value_pair(value) and hashable(value[0]) == key
 
 
 def _without_key(value: Any, key: Hashable) -> Any:

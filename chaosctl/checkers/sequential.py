@@ -1,11 +1,13 @@
 """The `sequential` check: one order of all operations explains every answer and keeps the order of each process.
 
 L. Lamport, "How to Make a Multiprocessor Computer That Correctly Executes Multiprocess Programs" (1979). Unlike
-linearizability, it allows stale reads and is not local, so all objects must be searched together. That is NP-complete
-(P. Gibbons and E. Korach, 1997). So the check first tries linearizability, which implies it.
+linearizability, it allows stale reads. It is also not *local*: each object, such as a register, may have a valid order
+although all objects together have none. So they must be searched together, which is NP-complete (P. Gibbons and
+E. Korach, 1997). The check first tries linearizability, which is cheaper and implies sequential consistency.
 
 A *lane* is a sequence of operations that must keep its order, usually those of one process. A *configuration* says how
-far each lane has come, and which state each object has then. The search advances one lane at a time.
+far each lane has come, and which state each object has then. The search advances one lane at a time. An operation is
+*indeterminate* if its client never learned the outcome. A valid order may include it or not.
 
 For example, x and y start at 0. Each of these reads is allowed alone, but no order explains both:
 
@@ -14,30 +16,33 @@ For example, x and y start at 0. Each of these reads is allowed alone, but no or
 """
 
 from collections.abc import Hashable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import ClassVar
 
-from chaosctl.checkers.check import count_text, operation_evidence
-from chaosctl.checkers.compared import count_compared, why_nothing_compared
-from chaosctl.checkers.linearizable_models import Model
-from chaosctl.checkers.linearizable_plan import NO_STATE, Transitions
-from chaosctl.checkers.linearizable_search import decide
-from chaosctl.checkers.objects import Objects, model_of, models_of, objects_of, steps_of
+from chaosctl.checkers.compared_answers import count_compared, why_nothing_compared
+from chaosctl.checkers.evidence import count_text, operation_evidence
+from chaosctl.checkers.linearizability.models import Model
+from chaosctl.checkers.linearizability.plan import NO_STATE, Kind, Transitions
+from chaosctl.checkers.linearizability.search import decide_linearizability
+from chaosctl.checkers.model_choice import infer_model, initial_models
+from chaosctl.checkers.objects import Objects, objects_of
 from chaosctl.checkers.sentences import call_text
+from chaosctl.checkers.steps import steps_of
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import no_answer, not_applicable, too_few
+from chaosctl.verdict.advice import not_applicable, too_few_answers, too_few_operations
 from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested, violated
 
 MAX_CONFIGURATIONS = 300_000
+"""The budget of the search. If it runs out, the result is unknown."""
 
 MAX_SHOWN_PROCESSES = 8
 
 Positions = tuple[int, ...]
 """For each lane, the number of its operations that have taken effect."""
 States = tuple[int, ...]
-"""The state number of each object."""
+"""The state of each object, as the number that `Transitions` gave it."""
 
 
 class Sequential:
@@ -53,104 +58,118 @@ class Sequential:
 
     def judge(self, recording: Recording) -> CheckResult:
         calls = calls_of(recording)
-        model = self._model or model_of(calls)
+        model = self._model or infer_model(calls)
         if model is None:
             names = ", ".join(sorted({call.invoked.f for call in calls}))
             return not_applicable(recording, f"chaosctl has no model for these operations: {names}.")
         if all(call.outcome != "ok" for call in calls):
-            return no_answer(recording, "No operation succeeded.")
+            return too_few_answers(recording, "No operation succeeded.")
 
         objects = objects_of(calls, model)
-        models = models_of(objects, model, recording.info)
+        models = initial_models(objects, model, recording.info)
         steps = {key: steps_of(operations, model) for key, operations in objects.items()}
-        compared = count_compared(objects, steps, models, by_session=True)
-        if all(decide(steps[key], models[key], MAX_CONFIGURATIONS).is_linearizable for key in objects):
-            why = f"One order, that of real time, explains {count_text(compared, 'answer')}."
-            result = passed(why, answers=compared, operations=len(calls))
+        # Only answers that could have been wrong count. Without any, a pass would prove nothing.
+        answer_count = count_compared(objects, steps, models, by_session=True)
+        if all(decide_linearizability(steps[key], models[key], MAX_CONFIGURATIONS).is_linearizable for key in objects):
+            why = f"One order, that of real time, explains {count_text(answer_count, 'answer')}."
+            result = passed(why, answers=answer_count, operations=len(calls))
         else:
-            result = _search_all_objects(objects, models, compared)
-        if result.valid is Verdict.PASS and not compared:
-            return too_few(recording, why_nothing_compared(model), operations=len(calls))
+            result = _search_all_objects(objects, models, answer_count)
+        if result.valid is Verdict.PASS and not answer_count:
+            return too_few_operations(recording, why_nothing_compared(model), operations=len(calls))
         return result
 
 
-def _search_all_objects(objects: Objects, models: dict[Hashable, Model], compared: int) -> CheckResult:
+def _search_all_objects(objects: Objects, models: dict[Hashable, Model], answer_count: int) -> CheckResult:
+    """Judge a history that is not known to be linearizable."""
     search = _Search(objects, models)
     is_sequential = search.run()
-    count = sum(map(len, search.lanes))
+    operation_count = sum(map(len, search.lanes))
     if is_sequential is None:
         return untested(
             f"The search for a valid order was too large (more than {MAX_CONFIGURATIONS} configurations). "
             "Use fewer clients.",
-            operations=count,
+            operations=operation_count,
         )
     if is_sequential:
-        why = f"One order that keeps the order of each process explains {count_text(compared, 'answer')}."
-        return passed(why, answers=compared, operations=count)
-    return _no_valid_order(search, count)
+        why = f"One order that keeps the order of each process explains {count_text(answer_count, 'answer')}."
+        return passed(why, answers=answer_count, operations=operation_count)
+    return _report_no_valid_order(search, operation_count)
 
 
-def _no_valid_order(search: "_Search", count: int) -> CheckResult:
-    """Report a failed search of `count` operations, with the operation at which each lane got stuck."""
-    done = search.explained(search.furthest)
-    evidence = [Evidence(f"the longest valid order has {done} of {count} operations")]
+def _report_no_valid_order(search: "_Search", operation_count: int) -> CheckResult:
+    """Report a failed search of `operation_count` operations, with the operation at which each lane got stuck."""
+    explained = search.count_explained(search.furthest)
+    evidence = [Evidence(f"the longest valid order has {explained} of {operation_count} operations")]
     for lane, position in zip(search.lanes, search.furthest, strict=True):
         if position < len(lane):
             call = lane[position].call
             evidence.append(operation_evidence(call.last, f"{call_text(call)}, which fits no order"))
-    why = f"No order of all {count} operations keeps the order of each process and explains every answer."
-    return violated(why, *evidence[: MAX_SHOWN_PROCESSES + 1], operations=count)
+    why = f"No order of all {operation_count} operations keeps the order of each process and explains every answer."
+    return violated(why, *evidence[: MAX_SHOWN_PROCESSES + 1], operations=operation_count)
 
 
 @dataclass(frozen=True, slots=True)
 class _Operation:
-    """An operation in a lane. `kind` is its number in `Transitions`. An indeterminate one is not needed."""
+    """An operation in a lane."""
 
     call: Call
     object_index: int
-    kind: int
+    """The position of its object in `States`."""
+    kind: Kind
+    """The number that `Transitions` gave its name and value."""
     is_read: bool
     is_needed: bool
+    """False if it is indeterminate: a valid order may leave it out."""
+    main_lane: int = 0
+    predecessor_count: int = 0
+    """In a side lane: so many operations of the process's `main_lane` must take effect before this one."""
 
 
 class _Search:
-    """A depth-first search over the interleavings of lanes. A lane is a sequence that must keep its order."""
+    """A depth-first search over the interleavings of lanes."""
 
     def __init__(self, objects: Objects, models: dict[Hashable, Model]) -> None:
         model = next(iter(models.values()))  # The models differ only in their initial state.
         self.transitions = Transitions(model)
         self.lanes = _lanes_of(objects, model, self.transitions)
-        self.start = tuple(self.transitions.state(models[key].initial) for key in objects)
-        self.needed = [_count_needed(lane) for lane in self.lanes]
-        """By lane and position, the number of successful operations before it."""
+        self.initial_states = tuple(self.transitions.state_number(models[key].initial) for key in objects)
+        self.needed_before = [_count_needed(lane) for lane in self.lanes]
+        """By lane and position, the number of needed operations before it."""
         self.furthest: Positions = (0,) * len(self.lanes)
         """The end of the longest valid order so far."""
 
     def run(self) -> bool | None:
         """Return whether a valid order exists, or None if the budget runs out. Earlier invocations are tried first."""
-        stack = [(self.furthest, self.start)]
+        stack = [(self.furthest, self.initial_states)]
         seen: set[tuple[Positions, States]] = set()
-        all_needed = sum(counts[-1] for counts in self.needed)
+        all_needed = sum(counts[-1] for counts in self.needed_before)
         while stack:
-            positions, states = self._apply_reads(*stack.pop())
+            positions, states = self._skip_fitting_reads(*stack.pop())
             if (positions, states) in seen:
                 continue
             if len(seen) >= MAX_CONFIGURATIONS:
                 return None
             seen.add((positions, states))
-            if (done := self.explained(positions)) == all_needed:
+
+            explained = self.count_explained(positions)
+            if explained == all_needed:
                 return True
-            if done > self.explained(self.furthest):
+            if explained > self.count_explained(self.furthest):
                 self.furthest = positions
             stack += self._successors(positions, states)
         return False
 
-    def explained(self, positions: Positions) -> int:
-        """Return how many of the operations that must have happened lie before these positions."""
-        return sum(counts[position] for counts, position in zip(self.needed, positions, strict=True))
+    def count_explained(self, positions: Positions) -> int:
+        """Return how many needed operations lie before these positions."""
+        return sum(counts[position] for counts, position in zip(self.needed_before, positions, strict=True))
 
-    def _apply_reads(self, positions: Positions, states: States) -> tuple[Positions, States]:
-        """Advance past the reads that fit. They change nothing, so this excludes no order."""
+    def _skip_fitting_reads(self, positions: Positions, states: States) -> tuple[Positions, States]:
+        """Advance each lane past the reads that return the current state.
+
+        A read changes nothing. If some valid order has it later, that order stays valid with the read moved here. So
+        the search need not branch on it.
+        """
         advanced = list(positions)
         for number, lane in enumerate(self.lanes):
             while advanced[number] < len(lane):
@@ -161,17 +180,27 @@ class _Search:
         return tuple(advanced), states
 
     def _successors(self, positions: Positions, states: States) -> Iterator[tuple[Positions, States]]:
-        """Yield the configuration after each operation that can take effect, the latest invocation first."""
-        heads = {i: lane[positions[i]] for i, lane in enumerate(self.lanes) if positions[i] < len(lane)}
-        for i in sorted(heads, key=lambda i: heads[i].call.invoked.index, reverse=True):
-            operation = heads[i]
+        """Yield the configuration after each operation that can take effect.
+
+        The latest invocation comes first, so that the earliest ends up on top of the stack.
+        """
+        heads: dict[int, _Operation] = {}  # The next operation of each lane that has one.
+        for lane_index, lane in enumerate(self.lanes):
+            if positions[lane_index] < len(lane):
+                heads[lane_index] = lane[positions[lane_index]]
+
+        for lane_index in sorted(heads, key=lambda lane_index: heads[lane_index].call.invoked.index, reverse=True):
+            operation = heads[lane_index]
+            if positions[operation.main_lane] < operation.predecessor_count:
+                continue
             state = self._state_after(operation, states)
             if state != NO_STATE:
-                next_positions = _with_item(positions, i, positions[i] + 1)
-                next_states = _with_item(states, operation.object_index, state)
+                next_positions = _replace_item(positions, lane_index, positions[lane_index] + 1)
+                next_states = _replace_item(states, operation.object_index, state)
                 yield next_positions, next_states
 
     def _state_after(self, operation: _Operation, states: States) -> int:
+        """Return the next state of the operation's object, or NO_STATE if the operation cannot happen now."""
         return self.transitions.move(states[operation.object_index], operation.kind)
 
 
@@ -180,28 +209,41 @@ def _count_needed(lane: list[_Operation]) -> list[int]:
     return list(accumulate((operation.is_needed for operation in lane), initial=0))
 
 
-def _with_item(items: tuple[int, ...], index: int, item: int) -> tuple[int, ...]:
+def _replace_item(items: tuple[int, ...], index: int, item: int) -> tuple[int, ...]:
     return (*items[:index], item, *items[index + 1 :])
 
 
 def _lanes_of(objects: Objects, model: Model, transitions: Transitions) -> list[list[_Operation]]:
-    """Return one lane per process.
-
-    An indeterminate operation may take effect at any later time. If its process continued, it gets a lane of its own.
-    """
-    lanes: dict[int, list[_Operation]] = {}
+    """Return the lanes of all processes."""
+    by_process: dict[int, list[_Operation]] = {}
     for object_index, calls in enumerate(objects.values()):
         for step in steps_of(calls, model):
-            kind = transitions.kind(step.f, step.value)
+            kind = transitions.kind_of(step.f, step.value)
             call = calls[step.number]
-            operation = _Operation(call, object_index, kind, step.f in model.reads, step.returned is not None)
-            lanes.setdefault(call.invoked.process, []).append(operation)
+            operation = _Operation(
+                call, object_index, kind, is_read=step.f in model.reads, is_needed=call.outcome == "ok"
+            )
+            by_process.setdefault(call.invoked.process, []).append(operation)
 
-    split: list[list[_Operation]] = []
-    for lane in lanes.values():
-        lane.sort(key=lambda operation: operation.call.invoked.index)
-        last = lane.pop()
-        split += [[operation] for operation in lane if not operation.is_needed]
-        needed = [operation for operation in lane if operation.is_needed]
-        split.append([*needed, last])
-    return split
+    lanes: list[list[_Operation]] = []
+    for operations in by_process.values():
+        lanes += _lanes_of_process(operations, main_lane=len(lanes))
+    return lanes
+
+
+def _lanes_of_process(operations: list[_Operation], main_lane: int) -> list[list[_Operation]]:
+    """Return the main lane of a process, and a side lane for each indeterminate operation after which it continued.
+
+    Such an operation may take effect after later ones of its process, or never. In the main lane it would block them.
+    It still cannot take effect before the earlier ones, so it remembers their number and the index of their lane.
+    The last operation blocks nothing, so it stays in the main lane in any case.
+    """
+    *earlier, last = sorted(operations, key=lambda operation: operation.call.invoked.index)
+    needed: list[_Operation] = []
+    side_lanes = []
+    for operation in earlier:
+        if operation.is_needed:
+            needed.append(operation)
+        else:
+            side_lanes.append([replace(operation, main_lane=main_lane, predecessor_count=len(needed))])
+    return [[*needed, last], *side_lanes]

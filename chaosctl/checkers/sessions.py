@@ -19,16 +19,16 @@ violations, A, B and C are sessions, and x and y start at 0:
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, Literal, NamedTuple
 
-from chaosctl.checkers.check import count_text, operation_evidence
-from chaosctl.checkers.linearizable_models import KeyValue, Model, Register
+from chaosctl.checkers.evidence import count_text, operation_evidence
+from chaosctl.checkers.linearizability.models import KeyValue, Model, Register
 from chaosctl.checkers.objects import has_keys
 from chaosctl.checkers.sentences import call_text
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import not_applicable, too_few
+from chaosctl.verdict.advice import not_applicable, too_few_operations
 from chaosctl.verdict.result import CheckResult, passed, violated
 
 READS = ("read", "get")
@@ -41,14 +41,14 @@ class Version(NamedTuple):
     process: int | None
     number: int
 
-    def is_older(self, other: "Version") -> bool:
+    def is_older_than(self, other: "Version") -> bool:
         """Return whether it is older in every order that a store may choose."""
         if self.process is None:
             return other.process is not None
         return self.process == other.process and self.number < other.number
 
 
-INITIAL = Version(None, 0)
+INITIAL_VERSION = Version(None, 0)
 
 _Versions = dict[tuple[Hashable, Hashable], Version | None]
 """The version of each written (key, value), or None if it was written more than once."""
@@ -67,11 +67,19 @@ class Access(NamedTuple):
         return len(self.versions) > 1
 
 
+Session = list[Access]
+"""The successful reads and writes of one process, in order."""
+
+
+# The checks.
+
+
 class SessionGuarantee:
-    """Base class of the four checks. `promise` completes the reason of a pass."""
+    """Base class of the four checks."""
 
     needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
     promise: ClassVar[str]
+    """What the guarantee says, as the end of the reason for a pass."""
 
     def __init__(self, model: Model | None = None) -> None:
         self._model = model
@@ -80,17 +88,22 @@ class SessionGuarantee:
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
         sessions, ambiguous = _sessions_of(recording, self._model or Register())
+
         compared = 0
         for violation in self.check_reads(sessions):
             if violation:
                 return violation
             compared += 1
         if not compared:
-            return too_few(recording, "Nothing was compared: no read came after anything that it had to show.")
+            why = "Nothing was compared: no read came after anything that it had to show."
+            return too_few_operations(recording, why)
         return passed(f"{count_text(compared, 'read')} compared: {self.promise}.", reads=compared, ambiguous=ambiguous)
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
-        """Yield one item per read that the guarantee constrains: its violation, or None."""
+    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        """Yield one item per read that the guarantee constrains: its violation, or None if the read is right.
+
+        `judge` counts the items, because a history without any such read proves nothing.
+        """
         raise NotImplementedError
 
 
@@ -99,14 +112,14 @@ class ReadYourWrites(SessionGuarantee):
 
     promise = "every process read its own writes"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
+    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         for session in sessions:
             written = _LowerBounds()
             for access in session:
                 if access.is_write:
                     written.add(access.key, access.versions[0], (access.call,))
-                elif access.key in written.newest:
-                    yield _violation(access, written.missed_by(access), "which is older than its own write")
+                elif access.key in written.by_key:
+                    yield _judge_read(access, written.evidence_against(access), "which is older than its own write")
 
 
 class MonotonicReads(SessionGuarantee):
@@ -114,22 +127,30 @@ class MonotonicReads(SessionGuarantee):
 
     promise = "no process read anything older than before"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
+    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         for session in sessions:
             yield from self._check_session([access for access in session if not access.is_write])
 
     def _check_session(self, reads: list[Access]) -> Iterator[CheckResult | None]:
+        """Check that no read falls behind an earlier one, or returns to a version that the session saw replaced.
+
+        The second rule covers versions of different writers, whose order we do not know. If a session reads 1, 2 and
+        then 1 again, one of its reads went back, whichever version is newer. Reads with siblings show no such order.
+        """
         seen = _LowerBounds()
         replaced: dict[tuple[Hashable, Version], tuple[Call, ...]] = {}  # The two reads that showed each replacement.
         last_reads: dict[Hashable, Access] = {}
         for read in reads:
-            if previous := last_reads.get(read.key):
-                evidence = seen.missed_by(read)
+            previous = last_reads.get(read.key)
+            if previous is not None:
+                evidence = seen.evidence_against(read)
                 if not evidence and not read.has_siblings:
                     evidence = replaced.get((read.key, read.versions[0]), ())
-                yield _violation(read, evidence, "which is older than its earlier read")
+                yield _judge_read(read, evidence, "which is older than its earlier read")
+
                 if previous.versions != read.versions and not previous.has_siblings and not read.has_siblings:
                     replaced.setdefault((read.key, previous.versions[0]), (previous.call, read.call))
+
             for version in read.versions:
                 seen.add(read.key, version, (read.call,))
             last_reads[read.key] = read
@@ -140,9 +161,11 @@ class MonotonicWrites(SessionGuarantee):
 
     promise = "every process's writes were seen in its order"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
-        before = _before_each_write(sessions, of_writes=True)
-        yield from _seen_in_order(sessions, before, "although it had seen a later write of the same client")
+    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        dependencies_by_write = _dependencies_of_writes(sessions, on="writes")
+        yield from _check_dependencies(
+            sessions, dependencies_by_write, "although it had seen a later write of the same client"
+        )
 
 
 class WritesFollowReads(SessionGuarantee):
@@ -150,33 +173,44 @@ class WritesFollowReads(SessionGuarantee):
 
     promise = "every write was seen after what its writer had read"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
-        before = _before_each_write(sessions, of_writes=False)
-        yield from _seen_in_order(sessions, before, "although it had seen a write that followed a newer value")
+    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        dependencies_by_write = _dependencies_of_writes(sessions, on="reads")
+        yield from _check_dependencies(
+            sessions, dependencies_by_write, "although it had seen a write that followed a newer value"
+        )
+
+
+# What a session must see.
 
 
 class _Bound(NamedTuple):
+    """A version that a session must see, and the operations that say so."""
+
     version: Version
     evidence: tuple[Call, ...]
 
 
 @dataclass
 class _LowerBounds:
-    """The versions that a session's reads must not fall behind, by key and writer, each with its evidence."""
+    """The versions that a session's reads must not fall behind, by key and writer, each with its evidence.
 
-    newest: dict[Hashable, dict[int | None, _Bound]] = field(default_factory=dict)
+    A key needs a bound for each writer, because we can compare only the versions of the same writer.
+    """
+
+    by_key: dict[Hashable, dict[int | None, _Bound]] = field(default_factory=dict)
 
     def add(self, key: Hashable, version: Version, evidence: tuple[Call, ...]) -> None:
         """Raise the bound for the version's writer."""
-        by_writer = self.newest.setdefault(key, {})
+        by_writer = self.by_key.setdefault(key, {})
         known = by_writer.get(version.process)
         if known is None or known.version.number < version.number:
             by_writer[version.process] = _Bound(version, evidence)
 
-    def missed_by(self, access: Access) -> tuple[Call, ...]:
+    def evidence_against(self, access: Access) -> tuple[Call, ...]:
         """Return the evidence for a bound that the read falls behind, or () if there is none."""
-        for version, evidence in self.newest.get(access.key, {}).values():
-            if all(shown.is_older(version) for shown in access.versions):
+        for version, evidence in self.by_key.get(access.key, {}).values():
+            # A read with siblings is stale only if all of them are too old.
+            if all(shown.is_older_than(version) for shown in access.versions):
                 return evidence
         return ()
 
@@ -188,33 +222,34 @@ class _Dependencies(NamedTuple):
     predecessors: tuple[Access, ...]
 
 
-def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict[Version, _Dependencies]:
-    """Map each write to its session's latest earlier write of every key, or else to the latest earlier read."""
-    before: dict[Version, _Dependencies] = {}
+def _dependencies_of_writes(sessions: list[Session], *, on: Literal["writes", "reads"]) -> dict[Version, _Dependencies]:
+    """Return what each write depends `on`: its session's latest earlier write, or read, of every key."""
+    dependencies_by_write: dict[Version, _Dependencies] = {}
     for session in sessions:
         latest: dict[Hashable, Access] = {}
         for access in session:
             if access.is_write:
-                before[access.versions[0]] = _Dependencies(access, tuple(latest.values()))
-            if access.is_write is of_writes:
+                dependencies_by_write[access.versions[0]] = _Dependencies(access, tuple(latest.values()))
+            kind = "writes" if access.is_write else "reads"
+            if kind == on:
                 latest[access.key] = access
-    return before
+    return dependencies_by_write
 
 
-def _seen_in_order(
-    sessions: list[list[Access]], before: dict[Version, _Dependencies], why: str
+def _check_dependencies(
+    sessions: list[Session], dependencies_by_write: dict[Version, _Dependencies], why: str
 ) -> Iterator[CheckResult | None]:
-    """Check that a session that has seen a write also sees its predecessors in `before`."""
+    """Check that a session that has seen a write also sees what the write depends on."""
     for session in sessions:
         required = _LowerBounds()
         for access in session:
             if access.is_write:
                 continue
-            if access.key in required.newest:
-                yield _violation(access, required.missed_by(access), why)
+            if access.key in required.by_key:
+                yield _judge_read(access, required.evidence_against(access), why)
             for version in access.versions:
-                if version in before:
-                    _require_predecessors(required, before[version], access)
+                if version in dependencies_by_write:
+                    _require_predecessors(required, dependencies_by_write[version], access)
 
 
 def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, read: Access) -> None:
@@ -225,25 +260,28 @@ def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, r
             required.add(earlier.key, version, evidence)
 
 
-def _violation(read: Access, earlier: tuple[Call, ...], why: str) -> CheckResult | None:
-    """Report a stale read with the `earlier` operations that required a newer version. None if there are none."""
+def _judge_read(read: Access, earlier: tuple[Call, ...], why: str) -> CheckResult | None:
+    """Report a read as stale if `earlier` operations required a newer version. Return None if there are none."""
     if not earlier:
         return None
     evidence = []
     for call in (*earlier, read.call):
-        key, _value = _split(call.invoked.value, keyed=read.key is not None)
+        key, _value = _split_key(call.invoked.value, keyed=read.key is not None)
         evidence.append(operation_evidence(call.last, call_text(call, key)))
     return violated(f"{call_text(read.call, read.key)}, {why}.", *evidence)
 
 
-def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]], int]:
+# From the history to sessions.
+
+
+def _sessions_of(recording: Recording, model: Model) -> tuple[list[Session], int]:
     """Return each process's accesses in order, and the number skipped because their value has no unique write."""
-    known = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
-    keyed = has_keys(known, model)
-    versions = _written_versions(known, keyed=keyed)
-    sessions: dict[int, list[Access]] = {}
+    calls = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
+    keyed = has_keys(calls, model)
+    versions = _written_versions(calls, keyed=keyed)
+    sessions: dict[int, Session] = {}
     ambiguous = 0
-    for call in known:
+    for call in calls:
         if call.outcome != "ok":
             continue
         if access := _access_of(call, versions, recording, model, keyed=keyed):
@@ -257,47 +295,55 @@ def _access_of(call: Call, versions: _Versions, recording: Recording, model: Mod
     """Return a successful call with the versions that it wrote or read. None if a value has no unique write."""
     is_write = call.invoked.f in WRITES
     if is_write:
-        key, value = _written(call, keyed=keyed)
+        key, value = _written_pair(call, keyed=keyed)
         siblings = [value]
     else:
-        key, value = _split(call.result, keyed=keyed)
-        siblings = _values(value)
+        key, value = _split_key(call.result, keyed=keyed)
+        siblings = _sibling_values(value)
 
     configured = recording.info.initial_value(key)
     initial = model.initial if configured is None else hashable(configured)
     observed = []
     for sibling in siblings:
-        if_unwritten = INITIAL if sibling == initial else None
-        version = versions.get((key, sibling), if_unwritten)
-        if version is None:
+        version = versions.get((key, sibling))
+        if sibling == initial and not is_write:
+            # If a client wrote the initial value again, the read may show either version.
+            version = None if (key, sibling) in versions else INITIAL_VERSION
+        if version is None:  # This value has several origins, or none. We cannot tell how old it is.
             return None
         observed.append(version)
     return Access(call, key, is_write, tuple(observed))
 
 
 def _written_versions(calls: list[Call], *, keyed: bool) -> _Versions:
+    """Give each written value its version. A write that timed out gets one too, because a read may show it."""
     versions: _Versions = {}
     for number, call in enumerate(calls):
         if call.invoked.f in WRITES and call.outcome != "fail":
-            written = _written(call, keyed=keyed)
+            written = _written_pair(call, keyed=keyed)
             versions[written] = None if written in versions else Version(call.invoked.process, number)
     return versions
 
 
-def _written(write: Call, *, keyed: bool) -> tuple[Hashable, Hashable]:
+def _written_pair(write: Call, *, keyed: bool) -> tuple[Hashable, Hashable]:
     """Return the key and the new value of a write or a compare-and-set."""
-    key, value = _split(write.invoked.value, keyed=keyed)
-    return key, value[1] if write.invoked.f == "cas" else value
+    key, value = _split_key(write.invoked.value, keyed=keyed)
+    if write.invoked.f == "cas":
+        return key, value[1]  # [old, new]
+    return key, value
 
 
-def _split(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
+def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
     """Return an operation's key and value in hashable form. Without keys, the key is None."""
     plain = hashable(value)
     return (plain[0], plain[1]) if keyed else (None, plain)
 
 
-def _values(value: Any) -> list[Any]:
-    """Return what a read showed: one value, or several siblings."""
+def _sibling_values(value: Any) -> list[Any]:
+    """Return what a read showed: one value, or several siblings.
+
+    A store returns siblings as {"siblings": [1, 2]}. `hashable` has turned that dict into a frozenset of its items.
+    """
     if isinstance(value, frozenset) and (siblings := dict(value).get("siblings")):
         return list(siblings)
     return [value]

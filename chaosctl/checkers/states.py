@@ -1,8 +1,10 @@
 """The check `monotone-states`: transactions and messages follow the state table of their pattern.
 
-A state is an event's name, followed by its decision if it has one, and by "back" for a compensation: "prepared",
-"decided abort", "committed back". For each state, the table lists every state that may come at any later time, not only
-the next one. So an event that a crash loses cannot cause a violation.
+A state is an event's name, followed by its decision if it has one: "prepared", "decided abort". A *compensation* is a
+transaction that undoes an earlier one, and its states end with "back": "committed back".
+
+A *pattern*, the built-in algorithm under test, declares the table. For each state, it lists every state that may come
+at any later time, not only the next one. So if a crash loses the event in between, the others still fit the table.
 
 For example, take the table {"prepared": ["committed", "aborted"], "committed": [], "aborted": []}. A node violates it
 if it reports one transaction as prepared, aborted and then committed.
@@ -14,13 +16,14 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
-from chaosctl.checkers.check import KEEP_DISK, event_evidence
+from chaosctl.checkers.check import KEEP_DISK_ADVICE
+from chaosctl.checkers.evidence import event_evidence
 from chaosctl.history.downtimes import nodes_with_disk_loss
 from chaosctl.history.event_types import RecordedEvent
-from chaosctl.history.events import by_node, node_events
+from chaosctl.history.events import group_by_node, node_events
 from chaosctl.history.recording import Recording
-from chaosctl.history.transactions import transfer_of
-from chaosctl.verdict.advice import not_applicable, too_few
+from chaosctl.history.transactions import transfer_id_of
+from chaosctl.verdict.advice import not_applicable, too_few_operations
 from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 
@@ -35,32 +38,35 @@ class MonotoneStates:
     def judge(self, recording: Recording) -> CheckResult:
         if not recording.info.states:
             return not_applicable(recording, "The pattern does not declare an order of states.")
-        histories = _histories(recording)
+        histories = _reports_by_subject(recording)
         if not histories:
-            return too_few(recording, "No node reported the state of a transaction or message.")
-        undecided = None
+            return too_few_operations(recording, "No node reported the state of a transaction or message.")
+
+        inconclusive = None  # A finding that a lost disk can explain. It is the result only if no violation follows.
         for (node, subject), reports in histories.items():
-            if step := _forbidden_step(reports, recording.info.states):
-                first, then = (report.text for report in step)
-                change = f"{first} twice" if first == then else f"{first}, and later as {then}"
+            if transition := _find_forbidden_transition(reports, recording.info.states):
+                first, second = (report.text for report in transition)
+                change = f"{first} twice" if first == second else f"{first}, and later as {second}"
                 why = f"{node} reported {subject} as {change}."
                 if node not in nodes_with_disk_loss(recording):
-                    evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in step)
+                    evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
                     return violated(why, *evidence)
-                undecided = untested(f"{why} But its disk may have lost the first. {KEEP_DISK}")
-        return undecided or passed("No reported state went back.", histories=len(histories))
+                inconclusive = untested(f"{why} But its disk may have lost the first. {KEEP_DISK_ADVICE}")
+        return inconclusive or passed("No reported state went back.", histories=len(histories))
 
 
 class _StateReport(RecordedEvent):
     """Any event that a state table names. It is about its `message` if it has one, or else about its `gid`."""
 
     gid: str = ""
+    """The ID of a transaction, such as "c1-7", or "c1-7/back" for its compensation."""
     message: str = ""
     decision: str = ""
 
     @property
     def subject(self) -> str:
-        return transfer_of(self.message or self.gid)
+        """The transfer that the event is about."""
+        return transfer_id_of(self.message or self.gid)
 
     @property
     def state(self) -> str:
@@ -74,26 +80,31 @@ class _StateReport(RecordedEvent):
         return self.state.replace("committed back", "compensated").replace("_", " ")
 
 
-def _histories(recording: Recording) -> dict[tuple[str, str], list[_StateReport]]:
+def _reports_by_subject(recording: Recording) -> dict[tuple[str, str], list[_StateReport]]:
     """Return the reports by (node, subject), in order. States outside the table, such as repairs, are skipped."""
     table = recording.info.states
-    rows = node_events(recording, *(state.split()[0] for state in table))
+    event_names = [state.split()[0] for state in table]
+    rows = node_events(recording, *event_names)
     histories: dict[tuple[str, str], list[_StateReport]] = {}
-    for node, reports in by_node(map(_StateReport.from_row, rows)).items():
+    for node, reports in group_by_node(map(_StateReport.from_row, rows)).items():
         for report in reports:
             if report.subject and report.state in table:
                 histories.setdefault((node, report.subject), []).append(report)
     return histories
 
 
-def _forbidden_step(
+def _find_forbidden_transition(
     reports: list[_StateReport], table: Mapping[str, Sequence[str]]
 ) -> tuple[_StateReport, _StateReport] | None:
-    """Return the first two reports of one role whose order the table does not allow."""
-    seen: defaultdict[str, dict[str, _StateReport]] = defaultdict(dict)
+    """Return the first two reports of one role whose order the table does not allow.
+
+    A node may have several roles, such as coordinator and participant. Each goes through its own states, so we compare
+    a report only with the first report of each earlier state of the same role.
+    """
+    first_reports: defaultdict[str, dict[str, _StateReport]] = defaultdict(dict)
     for later in reports:
-        for state, earlier in seen[later.role].items():
+        for state, earlier in first_reports[later.role].items():
             if later.state not in table[state]:
                 return earlier, later
-        seen[later.role].setdefault(later.state, later)
+        first_reports[later.role].setdefault(later.state, later)
     return None

@@ -1,6 +1,7 @@
 """Checks for atomic commit: all participants reach the same outcome, apply it once, and release what they hold.
 
-A participant that contradicts another one is a violation. One that has not followed the decision yet is only overdue.
+A participant that contradicts another one is a violation. One that has not followed the decision yet is only *overdue*:
+that fails a check if the system had enough time. After the clients stop, it gets a *grace period* to finish its work.
 
 The properties are from J. Gray and L. Lamport, "Consensus on Transaction Commit" (2006), section 2. Heuristic decisions
 are from X/Open, "Distributed Transaction Processing: The XA Specification" (1991): they may break atomicity, but the
@@ -16,9 +17,10 @@ prepare until it commits or aborts. A *heuristic decision* ends that doubt witho
 """
 
 from operator import attrgetter
-from typing import ClassVar
+from typing import ClassVar, Literal
 
-from chaosctl.checkers.check import KEEP_DISK, MAX_EXAMPLES, REDELIVER, after_disk_loss, audit_evidence, event_evidence
+from chaosctl.checkers.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
+from chaosctl.checkers.evidence import MAX_EXAMPLES, audit_evidence, event_evidence
 from chaosctl.history.balances import Replay, replays_of
 from chaosctl.history.deliveries import dead_letters
 from chaosctl.history.downtimes import nodes_with_disk_loss
@@ -35,8 +37,9 @@ from chaosctl.history.event_types.transactions import (
 )
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
-from chaosctl.history.transactions import Transaction, branches_of, settled_by_ns, transactions_of, transfer_of
-from chaosctl.verdict.advice import too_few, unsettled
+from chaosctl.history.transactions import Transaction, branches_of, settled_by_ns, transactions_of, transfer_id_of
+from chaosctl.units import NS_PER_S
+from chaosctl.verdict.advice import still_settling, too_few_operations
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 
@@ -51,16 +54,17 @@ class AtomicCommit:
 
     def judge(self, recording: Recording) -> CheckResult:
         transactions = transactions_of(recording).values()
-        lost_data = nodes_with_disk_loss(recording)
+        damaged_nodes = nodes_with_disk_loss(recording)
         for transaction in transactions:
-            if violation := _mixed_outcome(transaction) or _reversed_decision(transaction, lost_data):
+            if violation := _find_mixed_outcome(transaction) or _find_reversed_decision(transaction, damaged_nodes):
                 return violation
-        committed = [transaction for transaction in transactions if transaction.all(Committed)]
+
+        committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
         if not committed:
-            return too_few(recording, "No transaction was committed.", transactions=len(transactions))
+            return too_few_operations(recording, "No transaction was committed.", transactions=len(transactions))
         counts = {"transactions": len(transactions), "committed": len(committed)}
         why = "Every transaction had the same outcome on all participants."
-        return _missing_commit(recording, committed) or passed(why, **counts)
+        return _find_missing_commit(recording, committed) or passed(why, **counts)
 
 
 class SingleEffect:
@@ -70,23 +74,26 @@ class SingleEffect:
     needs: ClassVar[tuple[str, ...]] = ("events:committed",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        total = 0
-        undecided = None
+        commit_count = 0
+        inconclusive = None  # A finding that a lost disk can explain. It is the result only if no violation follows.
         for branch in branches_of(recording):
-            commits = branch.all(Committed)
-            total += len(commits)
+            commits = branch.events_of_type(Committed)
+            commit_count += len(commits)
             if len(commits) > 1:
                 why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
                 if branch.node not in nodes_with_disk_loss(recording):
                     return violated(why, *map(_step_evidence, commits[:2]))
-                undecided = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK}")
-        if not total:
-            return too_few(recording, "No transaction was committed.")
+                inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
+        if not commit_count:
+            return too_few_operations(recording, "No transaction was committed.")
 
-        for replay in replays_of(recording):  # A node may apply a transaction again without a second event.
+        # A node may apply a transaction again without a second event. So add up each node's commits, and compare the
+        # sums with its final balances. `included` is None if they differ, and `is_certain` says that no commit came
+        # after the balances were read.
+        for replay in replays_of(recording):
             if replay.included is None and replay.is_certain:
-                return _unexplained_balances(replay)
-        return undecided or passed("No transaction was committed twice on one node.", commits=total)
+                return _report_unexplained_balances(replay)
+        return inconclusive or passed("No transaction was committed twice on one node.", commits=commit_count)
 
 
 class NothingInDoubt:
@@ -96,14 +103,16 @@ class NothingInDoubt:
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        settled_ns = settled_by_ns(recording)
-        prepared = [branch for branch in branches_of(recording) if branch.all(Prepared)]
-        stuck = [branch.last for branch in prepared if branch.is_in_doubt and branch.last.time <= settled_ns]
+        cutoff_ns = settled_by_ns(recording)  # A transaction that was prepared later may still be in progress.
+        prepared = [branch for branch in branches_of(recording) if branch.events_of_type(Prepared)]
+        open_prepares = [branch.last_event for branch in prepared if branch.is_in_doubt]
+        stuck = [prepare for prepare in open_prepares if prepare.time <= cutoff_ns]
         counts = {"prepared": len(prepared), "in_doubt": len(stuck)}
         if not stuck:
             return passed("At the end, no transaction was in doubt.", **counts)
+
         oldest = min(stuck, key=attrgetter("time"))
-        seconds = (recording.info.end_ns - oldest.time) / 1e9
+        seconds = (recording.info.end_ns - oldest.time) / NS_PER_S
         why = f"{oldest.node} was still in doubt about {oldest.gid} at the end, after {seconds:.3f} s."
         return overdue(why, _step_evidence(oldest), since_ns=oldest.time, waits_for=recording.info.nodes, **counts)
 
@@ -115,19 +124,22 @@ class NothingReserved:
     needs: ClassVar[tuple[str, ...]] = ("events:frozen", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        # A list of reservations counts only if its node did nothing afterwards and has no open transaction.
-        newest = {event.node: event for event in events_of(recording, Frozen, Prepared, Committed, Aborted)}
+        # In Try-Confirm-Cancel, a participant reserves money when it prepares. When a client audits the balances, the
+        # participant lists its reservations in the event `Frozen`. A transaction in doubt rightly holds one, and a
+        # later step may release one. So a list counts only if its node has no such transaction and did nothing after.
+        last_events = {event.node: event for event in events_of(recording, Frozen, Prepared, Committed, Aborted)}
         in_doubt = {branch.node for branch in branches_of(recording) if branch.is_in_doubt}
-        audits = [event for node, event in newest.items() if isinstance(event, Frozen) and node not in in_doubt]
+        audits = [event for node, event in last_events.items() if isinstance(event, Frozen) and node not in in_doubt]
         if not audits:
-            return unsettled(recording, "During every audit, a transaction was in doubt.")
+            return still_settling(recording, "During every audit, a transaction was in doubt.")
+
         leaks = [audit for audit in audits if audit.accounts]
         if not leaks:
             return passed("At the end, no money was reserved.", audits=len(audits))
         amounts = ", ".join(f"{amount} of {account}" for account, amount in leaks[0].accounts.items())
         why = f"At the end, {leaks[0].node} still reserves {amounts}, but no transaction needs it."
         evidence = event_evidence(leaks[0], f"still had {amounts} reserved")
-        return after_disk_loss(recording, violated(why, evidence, left=len(leaks)))
+        return untested_if_disk_lost(recording, violated(why, evidence, left=len(leaks)))
 
 
 class HeuristicsTold:
@@ -137,79 +149,95 @@ class HeuristicsTold:
 
     def judge(self, recording: Recording) -> CheckResult:
         decisions = {(event.node, event.gid): event for event in events_of(recording, HeuristicDecision)}
+        # With `HeuristicMixed`, a participant reports that its decision differed from the coordinator's.
         reports = {(event.node, event.gid): event for event in events_of(recording, HeuristicMixed)}
-        wrong = {key: event for key, event in decisions.items() if event.decision != _outcome(recording, event.gid)}
-        counts = {"heuristic": len(decisions), "mixed": len(wrong), "told": len(reports)}
+        wrong_decisions = {
+            branch: event
+            for branch, event in decisions.items()
+            if event.decision != _coordinator_decision(recording, event.gid)
+        }
+        counts = {"heuristic": len(decisions), "mixed": len(wrong_decisions), "told": len(reports)}
 
-        for key, report in reports.items():
-            if key not in wrong:
+        for branch, report in reports.items():
+            if branch not in wrong_decisions:
                 text = f"reported damage to {report.gid}"
                 why = f"{report.node} {text}, but its decision was right."
-                return after_disk_loss(recording, violated(why, event_evidence(report, text), **counts))
+                return untested_if_disk_lost(recording, violated(why, event_evidence(report, text), **counts))
 
-        for key, event in wrong.items():
-            if key not in reports and event.time <= settled_by_ns(recording):
+        for branch, event in wrong_decisions.items():
+            if branch not in reports and event.time <= settled_by_ns(recording):
                 text = f"decided {event.decision} on {event.gid}"
                 why = f"{event.node} {text}. This was wrong, and it never reported that."
                 evidence = event_evidence(event, text)
                 finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
-                return after_disk_loss(recording, finding)
+                return untested_if_disk_lost(recording, finding)
         why = "Nodes reported every wrong heuristic decision." if decisions else "No node decided heuristically."
         return passed(why, **counts)
 
 
-def _mixed_outcome(transaction: Transaction) -> CheckResult | None:
-    """Find a commit beside an abort or a final vote of no. An earlier no may be followed by a yes to a retry."""
-    commits = transaction.all(Committed)
-    last_steps = [branch.last for branch in transaction.branches.values() if not branch.all(Committed)]
+def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
+    """Find a transaction that one participant committed, although one aborted it or voted no.
+
+    A vote of no counts only if it is the last step of its branch. A participant may vote yes when it is asked again.
+    """
+    commits = transaction.events_of_type(Committed)
+    last_steps = [branch.last_event for branch in transaction.branches.values() if not branch.events_of_type(Committed)]
     final_no_votes = [event for event in last_steps if isinstance(event, VotedNo)]
-    objections = [*transaction.all(Aborted), *final_no_votes]
+    objections = [*transaction.events_of_type(Aborted), *final_no_votes]
     if not commits or not objections:
         return None
+
     commit = commits[0]
+    # An objection of another node makes the clearer example.
     objection = next((event for event in objections if event.node != commit.node), objections[0])
-    why = f"{commit.node} committed {transaction.gid}, but {objection.node} {_verb(objection)} it."
+    why = f"{commit.node} committed {transaction.gid}, but {objection.node} {_step_verb(objection)} it."
     return violated(why, _step_evidence(commit), _step_evidence(objection))
 
 
-def _reversed_decision(transaction: Transaction, lost_data: set[str]) -> CheckResult | None:
-    """Find a node that changed its decision, unless it is one of those that `lost_data`."""
+def _find_reversed_decision(transaction: Transaction, damaged_nodes: set[str]) -> CheckResult | None:
+    """Find a node that changed its decision, unless its disk lost data and with it perhaps the first decision."""
     first_decisions: dict[str, Decided] = {}
     for later in sorted(transaction.decisions, key=attrgetter("time")):
         first = first_decisions.setdefault(later.node, later)
-        if later.decision != first.decision and later.node not in lost_data:
+        if later.decision != first.decision and later.node not in damaged_nodes:
             why = f"{later.node} decided {first.decision} on {transaction.gid}, and then {later.decision}."
             return violated(why, *(event_evidence(event, f"decided {event.decision}") for event in (first, later)))
     return None
 
 
-def _missing_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
-    """Find a participant that has not followed a commit in time. A dead letter only leaves the result unknown."""
-    settled_ns = settled_by_ns(recording)
-    dead = dead_letters(recording)
-    undecided = None
+def _find_missing_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
+    """Find a participant that has not followed a commit in time.
+
+    A broker may have set the participant's message aside as a *dead letter*. An operator can still have it delivered,
+    so the result is then unknown.
+    """
+    cutoff_ns = settled_by_ns(recording)  # A later decision may still be on its way to the participants.
+    dead_gids = dead_letters(recording)
+    inconclusive = None
     for transaction in committed:
-        missing = sorted(transaction.participants - {commit.node for commit in transaction.all(Committed)})
-        if missing and transaction.is_decided_by(settled_ns):
-            if transaction.gid not in dead:
-                return _partly_committed(recording, transaction, missing)
+        missing = sorted(transaction.participants - {commit.node for commit in transaction.events_of_type(Committed)})
+        if missing and transaction.is_decided_by(cutoff_ns):
+            if transaction.gid not in dead_gids:
+                return _report_partial_commit(recording, transaction, missing)
             why = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
-            undecided = untested(f"{why} {REDELIVER}")
-    return undecided
+            inconclusive = untested(f"{why} {REDELIVER_ADVICE}")
+    return inconclusive
 
 
-def _partly_committed(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
-    first = transaction.all(Committed)[0]
+def _report_partial_commit(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
+    """Report a transaction that the `missing` participants have not committed yet."""
+    first = transaction.events_of_type(Committed)[0]
     branches = transaction.branches
     evidence = [_step_evidence(first)]
-    evidence += [_step_evidence(branches[node].last) for node in missing if node in branches]
+    evidence += [_step_evidence(branches[node].last_event) for node in missing if node in branches]
     if silent := [node for node in missing if node not in branches]:
         evidence.append(Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}"))
     why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
     return overdue(why, *evidence, since_ns=first.time, waits_for=recording.info.nodes)
 
 
-def _unexplained_balances(replay: Replay) -> CheckResult:
+def _report_unexplained_balances(replay: Replay) -> CheckResult:
+    """Report a node whose final balances differ from the sum of its commits."""
     actual = replay.audit.balances
     expected = replay.expected
     account = min(account for account in actual | expected if actual.get(account) != expected.get(account))
@@ -222,7 +250,7 @@ def _unexplained_balances(replay: Replay) -> CheckResult:
     )
 
 
-def _outcome(recording: Recording, gid: str) -> str:
+def _coordinator_decision(recording: Recording, gid: str) -> Literal["commit", "abort"]:
     """Return the coordinator's decision. Without one, the transaction is presumed to abort."""
     transaction = transactions_of(recording).get(gid)
     if transaction and any(event.decision == "commit" for event in transaction.decisions):
@@ -230,13 +258,16 @@ def _outcome(recording: Recording, gid: str) -> str:
     return "abort"
 
 
+# Wording.
+
+
 def _step_evidence(event: TransactionEvent) -> Evidence:
-    return event_evidence(event, f"{_verb(event)} {_transaction_text(event.gid)}")
+    return event_evidence(event, f"{_step_verb(event)} {_transaction_text(event.gid)}")
 
 
-def _verb(event: TransactionEvent) -> str:
+def _step_verb(event: TransactionEvent) -> str:
     return "voted no on" if isinstance(event, VotedNo) else event.name
 
 
 def _transaction_text(gid: str) -> str:
-    return f"the compensation of {transfer_of(gid)}" if gid.endswith("/back") else gid
+    return f"the compensation of {transfer_id_of(gid)}" if gid.endswith("/back") else gid

@@ -1,34 +1,43 @@
 """Hash keys for JSON values that keep their types apart.
 
 In Python, `True == 1 == 1.0`. But a store that returns one for another has changed the value, and checks must notice.
+They also need lists and objects as keys of dicts and as members of sets. `hashable` solves both:
+
+    hashable([1, "a"]) == (1, "a")
+    hashable(True) != hashable(1)
 """
 
 from typing import Any
 
 import msgspec
 
-PLAIN = frozenset({int, str, type(None)})
+SELF_HASHING_TYPES = frozenset({int, str, type(None)})
 """Types that are their own hash key."""
 
 
 def hashable(value: Any) -> Any:
     """Return a hash key: lists become tuples, dicts become frozensets of pairs, and bools and floats are wrapped."""
-    if type(value) in PLAIN:
+    if type(value) in SELF_HASHING_TYPES:
         return value
     if isinstance(value, list | tuple):
         return tuple(map(hashable, value))
     if isinstance(value, dict):
         return frozenset((hashable(key), hashable(part)) for key, part in value.items())
-    return Typed(value) if isinstance(value, bool | float) else value
+    if isinstance(value, bool | float):
+        return StrictValue(value)
+    return value
 
 
-def encode(value: Any) -> str:
-    """Return a value or its hash key as JSON."""
-    return msgspec.json.encode(value, enc_hook=_unwrapped).decode()
+def to_json(value: Any) -> str:
+    """Return the JSON of a value. It may also be a key from `hashable`, with wrapped bools and floats in it."""
+    return msgspec.json.encode(value, enc_hook=_unwrap).decode()
 
 
-class Typed:
-    """Wraps a bool, float or None so that it equals only a wrapped value of the same type."""
+class StrictValue:
+    """Wraps a value so that it equals only a wrapped value of the same type.
+
+    `hashable` wraps bools and floats. A check can also wrap None, to get a null that differs from the plain one.
+    """
 
     __slots__ = ("value",)
 
@@ -36,7 +45,7 @@ class Typed:
         self.value = value
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Typed) and type(self.value) is type(other.value) and self.value == other.value
+        return isinstance(other, StrictValue) and type(self.value) is type(other.value) and self.value == other.value
 
     def __hash__(self) -> int:
         return hash((type(self.value), self.value))
@@ -45,7 +54,8 @@ class Typed:
         return repr(self.value)
 
 
-def _unwrapped(value: Any) -> Any:
-    if isinstance(value, Typed):
+def _unwrap(value: Any) -> Any:
+    """Tell msgspec how to encode a `StrictValue`."""
+    if isinstance(value, StrictValue):
         return value.value
     raise TypeError(f"no JSON value: {type(value).__name__}")

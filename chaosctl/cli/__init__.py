@@ -12,14 +12,18 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
-from chaosctl.errors import ChaosctlError, ExitCode, explained
+from chaosctl.error_messages import converting_errors
+from chaosctl.errors import ChaosctlError, ExitCode
+
+STDOUT_FD = 1
+STDERR_FD = 2
 
 
 def main() -> None:
     """Run the command line and exit. Every error becomes a message and an exit code, never a traceback."""
-    signal.signal(signal.SIGINT, _interrupted)
+    signal.signal(signal.SIGINT, _exit_on_interrupt)
     try:
-        with explained():
+        with converting_errors():
             _prepare_output()
             from chaosctl.cli.app import app  # noqa: PLC0415 - `chaosctl.cli` itself stays free of Typer.
 
@@ -36,22 +40,34 @@ def main() -> None:
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # An exception during shutdown would print a traceback.
 
 
+def _exit_on_interrupt(_signal: int, _frame: FrameType | None) -> None:
+    """Exit with 130 on Ctrl-C. Runs install their own handler to shut down cleanly."""
+    raise SystemExit(ExitCode.INTERRUPTED)
+
+
 def _report_to_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
     from chaosctl.cli.github import report_to_github  # noqa: PLC0415 - only needed here.
-    from chaosctl.reports.github import errors  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.github import error_annotations  # noqa: PLC0415 - slow to import.
 
     with suppress(OSError):
-        report_to_github(errors(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")
+        report_to_github(error_annotations(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")
+
+
+# Standard output. A closed pipe or a missing character must not turn a verdict into a crash.
 
 
 class _Stdout(io.FileIO):
     """Standard output that survives a closed pipe, so that `chaosctl run | head` still exits with the verdict."""
 
     def write(self, data: Any, /) -> int:
-        """Write some of the data. After the first error, all further output is discarded."""
+        """Write some of the data. After the first error, all further output is discarded.
+
+        Python flushes stdout again when it exits, and a second error there would change the exit code. So an error
+        redirects the descriptor to /dev/null.
+        """
         try:
-            while (written := super().write(data)) is None:  # Some CI runners give us a non-blocking pipe.
+            while (byte_count := super().write(data)) is None:  # Some CI runners give us a non-blocking pipe.
                 select.select([], [self], [])
         except OSError as error:
             devnull = os.open(os.devnull, os.O_WRONLY)
@@ -61,28 +77,29 @@ class _Stdout(io.FileIO):
                 return len(data)
             error.filename = "Standard output"
             raise
-        return written
+        return byte_count
 
 
 def _prepare_output() -> None:
     """Make stdout tolerate a closed descriptor, a closed pipe and characters that its encoding lacks."""
     _fill_standard_descriptors()
-    sys.stderr = sys.stderr or open(2, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
-    encoding = sys.stdout.encoding if sys.stdout else "utf-8"
-    if sys.stdout is None or sys.stdout is sys.__stdout__:
-        buffer = io.BufferedWriter(_Stdout(1, "w", closefd=False))
-        sys.stdout = io.TextIOWrapper(buffer, encoding, "backslashreplace", line_buffering=os.isatty(1))
+    if sys.stderr is None:
+        sys.stderr = open(STDERR_FD, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
+
+    if sys.stdout is None or sys.stdout is sys.__stdout__:  # Otherwise a caller, such as a test, has replaced it.
+        encoding = sys.stdout.encoding if sys.stdout else "utf-8"
+        buffer = io.BufferedWriter(_Stdout(STDOUT_FD, "w", closefd=False))
+        sys.stdout = io.TextIOWrapper(buffer, encoding, errors="backslashreplace", line_buffering=os.isatty(STDOUT_FD))
 
 
 def _fill_standard_descriptors() -> None:
-    """Open /dev/null on each closed descriptor from 0 to 2. Otherwise a result file could become our stdout."""
+    """Open /dev/null on each closed descriptor from 0 to 2.
+
+    If we were started with stdout closed, the next file that we open would get descriptor 1. Everything that we print
+    would then end up in that file.
+    """
     while True:
         descriptor = os.open(os.devnull, os.O_RDWR)  # Always the lowest free number.
-        if descriptor > 2:
+        if descriptor > STDERR_FD:
             os.close(descriptor)
             return
-
-
-def _interrupted(_signal: int, _frame: FrameType | None) -> None:
-    """Exit with 130 on Ctrl-C. Runs install their own handler to shut down cleanly."""
-    raise SystemExit(ExitCode.INTERRUPTED)

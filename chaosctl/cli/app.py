@@ -5,11 +5,11 @@ from typing import Annotated
 import typer
 
 from chaosctl import __version__
-from chaosctl.cli.help import Commands
+from chaosctl.cli.help import LazyCommandGroup
 
 app = typer.Typer(
     name="chaosctl",
-    cls=Commands,
+    cls=LazyCommandGroup,
     no_args_is_help=True,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,

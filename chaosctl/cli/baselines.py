@@ -13,17 +13,17 @@ from msgspec.structs import replace
 
 from chaosctl.cli.plans import load_plan
 from chaosctl.errors import BadInput, Diagnostic
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
-from chaosctl.search.pool import cores
+from chaosctl.search.pool import core_count
 
 
 @dataclass(frozen=True)
 class SavedBaseline:
-    """A baseline, and its experiment as it is now. `name` labels the experiment in reports."""
+    """The measurements that were saved earlier, and the experiment as it is now. `name` labels it in reports."""
 
     name: str
     experiment: Experiment
@@ -31,30 +31,33 @@ class SavedBaseline:
 
     def compare(self, results: Path) -> BaselineComparison:
         """Repeat the baseline's simulations and return the differences. Suggested commands will use `results`."""
-        comparison = baseline.compared(self.measurements, self.experiment, self.name, cores())
+        comparison = baseline.compare_with(self.measurements, self.experiment, self.name, core_count())
         return replace(comparison, results=str(results))
 
 
 def save_baselines(names: Sequence[str]) -> None:
     """Simulate each experiment and save its baseline beside its file. All files are validated first."""
-    files = [find(name) for name in names]
+    files = [find_experiment(name) for name in names]
+    # Planning proves that a file can be simulated. Its seed is irrelevant, because a baseline has seeds of its own.
     plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
     for file, plan in zip(files, plans, strict=True):
-        baseline.save(baseline.create(plan.experiment, cores()), baseline.path_of(file))
-        typer.echo(str(baseline.path_of(file)))
+        baseline_file = baseline.path_of(file)
+        baseline.save(baseline.create(plan.experiment, core_count()), baseline_file)
+        typer.echo(str(baseline_file))
 
 
 def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[SavedBaseline]:
     """Return each experiment with its baseline. Raises BadInput with the errors of all of them."""
-    saved: list[SavedBaseline] = []
+    baselines: list[SavedBaseline] = []
     diagnostics: list[Diagnostic] = []
     for name in names:
         try:
-            experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
-            measurements = baseline.read(baseline.path_of(find(name)), experiment.code_folder)
-            saved.append(SavedBaseline(name, experiment, measurements))
+            file = find_experiment(name)
+            experiment = load_plan(file, seed=0, overrides=overrides, simulate=True).experiment
+            measurements = baseline.read(baseline.path_of(file), experiment.code_folder)
+            baselines.append(SavedBaseline(name, experiment, measurements))
         except BadInput as error:
             diagnostics += error.diagnostics
     if diagnostics:
         raise BadInput(diagnostics)
-    return saved
+    return baselines

@@ -1,4 +1,9 @@
-"""`chaosctl check`: apply the current checks to a recorded run, or to a history from another tool."""
+"""`chaosctl check`: apply the current checks to a recorded run, or to a history from another tool.
+
+A *run* is a folder that `chaosctl run` wrote. Its experiment names the checks, so we only compute its metrics and its
+verdict again. A *history* is a single file with the operations of clients, such as one from Jepsen. It has no
+experiment, so `histories.py` chooses its checks from the options and from the operations.
+"""
 
 from pathlib import Path
 from typing import Annotated
@@ -7,15 +12,20 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
-from chaosctl.cli.histories import HistoryOptions, check_history, show_history
-from chaosctl.cli.options import Recorded
+from chaosctl.cli.histories import check_history, show_history
+from chaosctl.cli.history_inference import HistoryOptions
+from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json
-from chaosctl.cli.progress import showing_steps
-from chaosctl.errors import BadInput, Diagnostic, ExitCode, cannot_write
-from chaosctl.history.findings import CheckResult, Findings
-from chaosctl.history.folder import METRICS, VERDICT, StoredRun, find_runs, read_run, write_json
+from chaosctl.cli.progress import showing_progress
+from chaosctl.error_messages import cannot_write
+from chaosctl.errors import BadInput, Diagnostic, ExitCode
+from chaosctl.history.findings import CheckResult
+from chaosctl.history.folder import METRICS_FILE, VERDICT_FILE, write_json
 from chaosctl.history.recording import Recording
+from chaosctl.history.run_lookup import find_runs
+from chaosctl.history.stored_run import StoredRun, read_run
 from chaosctl.reports.drawing import drawing_of
+from chaosctl.reports.history_text import CheckedHistory
 from chaosctl.verdict.decide import judge
 
 NEWEST_RUN = ""
@@ -23,7 +33,7 @@ NEWEST_RUN = ""
 
 HISTORY_SUFFIXES = (".edn", ".json", ".jsonl", ".log", ".gz")
 
-EXIT_CODES = {"pass": ExitCode.PASSED, "fail": ExitCode.REGRESSED, "unknown": ExitCode.UNKNOWN}
+EXIT_CODE_BY_VERDICT = {"pass": ExitCode.PASSED, "fail": ExitCode.REGRESSED, "unknown": ExitCode.UNKNOWN}
 
 
 def check(
@@ -49,7 +59,7 @@ def check(
     svg: Annotated[Path | None, typer.Option(metavar="FILE", help="Draw the first contradiction to this file.")] = None,
     write: Annotated[bool, typer.Option("--write", help="Save the new verdict and metrics in the run folder.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run or history.")] = False,
-    results: Recorded = Path("results"),
+    results: RecordedResults = Path("results"),
 ) -> None:
     """Check a recorded run or history again. The exit code reports the verdict.
 
@@ -65,49 +75,77 @@ def check(
     Example: chaosctl check history.edn --model list-append --check snapshot-isolation
     """
     names = runs or [NEWEST_RUN]
-    histories = [name for name in names if _is_history(Path(name))]
-    run_names = [name for name in names if name not in histories]
-    options = HistoryOptions(model, checks or (), initial, keyed, null_is_unknown)
+    history_files = [name for name in names if _is_history(Path(name))]
+    run_names = [name for name in names if name not in history_files]
+    options = HistoryOptions(
+        model=model, checks=checks or (), initial=initial, keyed=keyed, null_is_unknown=null_is_unknown
+    )
     if run_names:
         _reject_history_options(options)
 
-    codes: list[ExitCode] = []
-    drawing: str | None = None
-    diagnostics: list[Diagnostic] = []
-    for name in histories:  # One at a time: many large ones do not fit into memory together.
+    output = _CheckOutput(as_json=as_json, svg_file=svg)
+    for name in history_files:  # One at a time: many large ones do not fit into memory together.
         try:
-            checked = check_history(Path(name), options)
+            output.add_history(check_history(Path(name), options))
         except BadInput as error:
-            diagnostics += _input_errors(name, error, as_json=as_json)
-            continue
-        show_history(checked, as_json=as_json)
-        codes += [EXIT_CODES[result.valid] for result in checked.checks.values()]
-        if svg and not drawing:
-            drawing = _counterexample_svg(checked.recording, checked.checks)
-
-    for run_name in run_names:
+            output.add_error(name, error)
+    for name in run_names:
         try:
-            run, verdict = _check_run(run_name, results, write=write)
+            output.add_run(_check_run(name, results, write=write))
         except BadInput as error:
-            diagnostics += _input_errors(run_name or str(results), error, as_json=as_json)
-            continue
-        _print_run(run, as_json=as_json)
-        codes.append(ExitCode(verdict.exit_code))
-        if svg and not drawing:
-            drawing = _counterexample_svg(run.recording, verdict.checks)
+            output.add_error(name or str(results), error)
+    raise typer.Exit(output.finish())
 
-    if diagnostics:
-        raise BadInput(list(dict.fromkeys(diagnostics)))
-    if svg:
-        _write_drawing(drawing, svg)
-    raise typer.Exit(ExitCode.worst(codes))
+
+class _CheckOutput:
+    """Prints the result for each input. Collects the exit codes, the errors and the drawing for `finish`."""
+
+    def __init__(self, *, as_json: bool, svg_file: Path | None) -> None:
+        self._as_json = as_json
+        self._svg_file = svg_file
+        self._drawing: str | None = None
+        self._exit_codes: list[ExitCode] = []
+        self._errors: list[Diagnostic] = []
+
+    def add_history(self, history: CheckedHistory) -> None:
+        show_history(history, as_json=self._as_json)
+        self._exit_codes += [EXIT_CODE_BY_VERDICT[result.valid] for result in history.checks.values()]
+        self._draw_first_counterexample(history.recording, history.checks)
+
+    def add_run(self, run: StoredRun) -> None:
+        assert run.verdict is not None, "a checked run has a verdict"
+        _print_run(run, as_json=self._as_json)
+        self._exit_codes.append(ExitCode(run.verdict.exit_code))
+        self._draw_first_counterexample(run.recording, run.verdict.checks)
+
+    def add_error(self, name: str, error: BadInput) -> None:
+        """Put off the error of an unreadable input, so that it does not hide the verdicts on the others."""
+        if self._as_json:
+            print_json({"file": name, "error": str(error)})
+        self._errors += error.diagnostics
+
+    def finish(self) -> ExitCode:
+        """Write the drawing and return the worst exit code. Raises BadInput if an input was unreadable."""
+        if self._errors:
+            raise BadInput(list(dict.fromkeys(self._errors)))
+        if self._svg_file:
+            _write_drawing(self._drawing, self._svg_file)
+        return ExitCode.worst(self._exit_codes)
+
+    def _draw_first_counterexample(self, recording: Recording, checks: dict[str, CheckResult]) -> None:
+        """Keep a drawing for --svg, unless an earlier check has given one. Not every result can be drawn."""
+        if self._svg_file is None:
+            return
+        for result in checks.values():
+            if self._drawing is None:
+                self._drawing = drawing_of(recording, result)
 
 
 def _reject_history_options(options: HistoryOptions) -> None:
     """Raise BadInput if one of the options is set."""
     if options != HistoryOptions():
-        what = "--model, --check, --initial, --keyed and --null-is-unknown"
-        raise BadInput(f"{what} only apply to files with a history. For a run, the experiment defines this.")
+        names = "--model, --check, --initial, --keyed and --null-is-unknown"
+        raise BadInput(f"{names} only apply to files with a history. For a run, the experiment defines this.")
 
 
 def _is_history(path: Path) -> bool:
@@ -117,23 +155,16 @@ def _is_history(path: Path) -> bool:
     return path.suffix in HISTORY_SUFFIXES
 
 
-def _input_errors(name: str, error: BadInput, *, as_json: bool) -> list[Diagnostic]:
-    """Return the diagnostics of an unreadable input. With --json, also print an object for it."""
-    if as_json:
-        print_json({"file": name, "error": str(error)})
-    return list(error.diagnostics)
-
-
-def _check_run(name: str, results: Path, *, write: bool) -> tuple[StoredRun, Findings]:
+def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
     """Check a run, by default the newest. With `write`, save the new verdict and metrics in its folder."""
-    run = _reevaluate(find_runs([name] if name else [], results)[0])
-    assert run.verdict is not None, "a checked run has a verdict"
+    names = [] if name == NEWEST_RUN else [name]
+    run = _reevaluate(find_runs(names, results)[0])
     if write:
         _save_findings(run)
-    return run, run.verdict
+    return run
 
 
-@showing_steps()
+@showing_progress()
 def _reevaluate(folder: Path) -> StoredRun:
     """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
     from chaosctl.catalogue import pattern_of  # noqa: PLC0415 - slow to import.
@@ -151,8 +182,8 @@ def _reevaluate(folder: Path) -> StoredRun:
 
 def _save_findings(run: StoredRun) -> None:
     assert run.metrics is not None, "the run was just measured"
-    write_json(run.folder / METRICS, run.metrics.as_json())
-    write_json(run.folder / VERDICT, run.verdict)
+    write_json(run.folder / METRICS_FILE, run.metrics.as_json())
+    write_json(run.folder / VERDICT_FILE, run.verdict)
 
 
 def _print_run(run: StoredRun, *, as_json: bool) -> None:
@@ -162,15 +193,6 @@ def _print_run(run: StoredRun, *, as_json: bool) -> None:
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
     else:
         terminal.render(run, terminal.standard_console())
-
-
-def _counterexample_svg(recording: Recording, checks: dict[str, CheckResult]) -> str | None:
-    """Return the first counterexample that can be drawn, as SVG."""
-    for result in checks.values():
-        drawing = drawing_of(recording, result)
-        if drawing is not None:
-            return drawing
-    return None
 
 
 def _write_drawing(drawing: str | None, file: Path) -> None:

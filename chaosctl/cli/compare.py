@@ -1,4 +1,10 @@
-"""`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results."""
+"""`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results.
+
+A *variant* is an experiment with some keys overridden: `--vary system.nodes=3,5` gives two. A *broken* variant selects
+a version of the pattern with a deliberate bug. Each variant becomes one column of the table.
+
+This module turns the options into columns, and prints and saves the result. `search/compare.py` runs the columns.
+"""
 
 import shutil
 from collections.abc import Sequence
@@ -14,22 +20,23 @@ from chaosctl.cli.output import print_json, stdout_symbols, write_page
 from chaosctl.cli.plans import load_plan
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, Diagnostic, ExitCode
-from chaosctl.experiment.library import find
+from chaosctl.experiment.diagnostics import diagnostic_without_line
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.suggestions import unknown
+from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.history.folder import write_json
 from chaosctl.history.search_documents import CompareDocument
 from chaosctl.metrics import METRICS
-from chaosctl.registry import is_own_file
 from chaosctl.reports import compare_text, github
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, run_job
+from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, simulate_job
 from chaosctl.search.compare import compare as run_comparison
-from chaosctl.search.compare_document import as_document, exit_code, what_got_worse
+from chaosctl.search.compare_document import as_document, describe_regressions, exit_code
 from chaosctl.search.dask_pool import simulation_pool
-from chaosctl.search.variants import Variant, variants
+from chaosctl.search.variants import Variant, list_variants
+from chaosctl.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
 """Number of seeds by runtime."""
@@ -55,7 +62,7 @@ def compare(
     seeds: Annotated[
         int | None, typer.Option(min=1, metavar="NUMBER", help="Number of seeds. Default: 20, or 4 with --processes")
     ] = None,
-    first: Annotated[int, typer.Option("--from", min=0, metavar="SEED", help="First seed. Default: 0")] = 0,
+    first_seed: Annotated[int, typer.Option("--from", min=0, metavar="SEED", help="First seed. Default: 0")] = 0,
     simulate: Annotated[
         bool | None, typer.Option("--simulate/--processes", help="Default: in simulation if all files allow it.")
     ] = None,
@@ -81,29 +88,33 @@ def compare(
     """
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
-    metrics = _checked_metrics(metrics or [])
-    if commands and (len(commands) == 1 or len(experiments) > 1 or broken or vary):
+    metrics = metrics or []
+    _require_known_metrics(metrics)
+    has_other_variants = len(experiments) > 1 or broken or vary
+    if commands and (len(commands) == 1 or has_other_variants):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
-    files = [load_file(find(name), catalogue()) for name in experiments]
-    program_key = "system.service.start" if files[0].system.service else "system.command"
+    loaded_experiments = [load_file(find_experiment(name), catalogue()) for name in experiments]
+    program_key = "system.service.start" if loaded_experiments[0].system.service else "system.command"
     broken_names = broken.split(",") if broken else []
-    compared = variants(experiments, broken_names, vary or [], commands or [], program=program_key)
+    variants = list_variants(experiments, broken_names, vary or [], commands or [], program=program_key)
 
-    is_simulated = all(map(_can_simulate, files)) if simulate is None else simulate
+    is_simulated = all(map(_can_simulate, loaded_experiments)) if simulate is None else simulate
     if dask is not None and not is_simulated:
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
-    seed_range = range(first, first + (seeds or DEFAULT_SEEDS[runtime]))
-    columns = _load_columns(compared, overrides or [], simulate=is_simulated)
+    seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
+    columns = _load_columns(variants, overrides or [], simulate=is_simulated)
     comparison = Comparison(columns, seed_range, runtime)
 
     folder = _run_columns(comparison, results, dask)
     document = as_document(comparison)
     document["folder"] = str(folder)
     if commands:
-        _report_regressions(document)
-    _save(document, folder, metrics)
+        regressions = describe_regressions(document)
+        _print_regressions(regressions)
+        document["exit_code"] = int(exit_code(document, regressions))
+    _save_results(document, folder, metrics)
 
     if as_json:
         print_json(document)
@@ -115,42 +126,40 @@ def compare(
     if as_html:
         _write_html(comparison, document, folder, metrics)
     if in_github():
-        _report_to_github(document, find(experiments[0]), metrics)
+        _report_to_github(document, find_experiment(experiments[0]), metrics)
     raise typer.Exit(document["exit_code"])
 
 
 def _can_simulate(experiment: Experiment) -> bool:
-    return "simulation" in experiment.expect.runtimes and not experiment.system.is_yours
+    return "simulation" in experiment.expect.runtimes and not experiment.system.is_external
 
 
-def _report_regressions(document: CompareDocument) -> None:
-    """Print how later commands are worse than the first, and set the document's exit code accordingly."""
-    worse = what_got_worse(document)
-    for sentence in worse:
+def _print_regressions(regressions: Sequence[str]) -> None:
+    """Print how the later programs of --command are worse than the first."""
+    for sentence in regressions:
         typer.echo(f"worse: {sentence}", err=True)
-    document["exit_code"] = int(exit_code(document, worse))
 
 
 def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequence[str]) -> None:
     """Write the job summary, and an annotation if the result is not as expected."""
     annotations = []
-    if document["exit_code"]:
+    if document["exit_code"] != ExitCode.PASSED:
         verdict = "fail" if document["exit_code"] == ExitCode.REGRESSED else "unknown"
         message = str(compare_text.headline(document, UNICODE))
-        annotations = [github.command(verdict, file_for_github(experiment), 1, "Comparison", message)]
+        annotations = [
+            github.format_annotation(verdict, file_for_github(experiment), line=1, title="Comparison", message=message)
+        ]
     report_to_github(annotations, compare_text.render_markdown(document, metrics, details=True))
 
 
-def _checked_metrics(names: Sequence[str]) -> list[str]:
-    """Return the names; raises BadInput if one is not a metric."""
+def _require_known_metrics(names: Sequence[str]) -> None:
     diagnostics = [
-        Diagnostic("--metric", line=0, column=0, path="", what=unknown("metric", name, sorted(METRICS)))
+        diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))
         for name in names
-        if name not in METRICS and not is_own_file(name)
+        if name not in METRICS and not is_user_file(name)
     ]
     if diagnostics:
         raise BadInput(diagnostics)
-    return list(names)
 
 
 def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
@@ -158,13 +167,13 @@ def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simu
     columns: list[Column] = []
     diagnostics: dict[Diagnostic, None] = {}  # An ordered set: variants of one file repeat its errors.
     for variant in variants:
-        changed = (*overrides, *variant.overrides)
+        column_overrides = (*overrides, *variant.overrides)
         try:
-            plan = load_plan(find(variant.experiment), seed=0, overrides=changed, simulate=simulate)
+            plan = load_plan(find_experiment(variant.experiment), seed=0, overrides=column_overrides, simulate=simulate)
         except BadInput as error:
             diagnostics |= dict.fromkeys(error.diagnostics)
         else:
-            columns.append(Column(variant.label, changed, plan.experiment))
+            columns.append(Column(variant.label, column_overrides, plan.experiment))
     if diagnostics:
         raise BadInput(list(diagnostics))
     return columns
@@ -174,14 +183,14 @@ def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Pat
     """Run every column with every seed, and return the results folder."""
     folder = new_folder(comparison, results)
     is_simulated = comparison.runtime == "simulation"
-    run = simulation_pool(run_job, dask).run if is_simulated else on_processes(comparison, folder)
+    run = simulation_pool(simulate_job, dask).run if is_simulated else on_processes(comparison, folder)
     total = len(comparison.columns) * len(comparison.seeds)
     with interruptible(), ProgressLine() as line:
-        run_comparison(comparison, run, lambda so_far: line.show(f"compare: {so_far.done:,} of {total:,} runs"))
+        run_comparison(comparison, run, lambda state: line.show(f"compare: {state.finished_count:,} of {total:,} runs"))
     return folder
 
 
-def _save(document: CompareDocument, folder: Path, metrics: Sequence[str]) -> None:
+def _save_results(document: CompareDocument, folder: Path, metrics: Sequence[str]) -> None:
     write_json(folder / "compare.json", document)
     table = render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
@@ -193,9 +202,10 @@ def _print_table(document: CompareDocument, metrics: Sequence[str], *, details: 
 
 
 def _write_html(comparison: Comparison, document: CompareDocument, folder: Path, metrics: list[str]) -> None:
-    """Write compare.html, and the pages of the example runs to which it links."""
-    from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415 - slow to import.
+    """Write compare.html, and a page for the worst run of each column, to which it links."""
+    from chaosctl.reports.html.compare_page import compare_page  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
     examples = {} if comparison.is_interrupted else keep_examples(comparison, folder)
-    runs = {number: write_run_page(run, folder) for number, run in examples.items()}
-    write_page(folder / "compare.html", compare_page(document, metrics, runs))
+    pages_by_column = {column: write_run_page(run, folder) for column, run in examples.items()}
+    write_page(folder / "compare.html", compare_page(document, metrics, pages_by_column))

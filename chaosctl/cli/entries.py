@@ -1,6 +1,7 @@
 """Collects the entries of `chaosctl list` from docstrings and declarations.
 
-An entry is the JSON object that `list --json` prints. The terminal output and docs/reference.md are rendered from it.
+An entry describes one thing that chaosctl has built in, such as the fault "partition". It is the JSON object that
+`list --json` prints. The terminal output and docs/reference.md are rendered from it.
 """
 
 import inspect
@@ -37,7 +38,7 @@ class Option(msgspec.Struct):
 
 
 class Triggers(msgspec.Struct):
-    """What the `when` of a fault can wait for: messages, events, and points at which a role writes to disk."""
+    """What the `when` of a fault can wait for. A point is a named place in a role's code, here a write to disk."""
 
     message: list[str]
     event: list[str]
@@ -52,14 +53,14 @@ class Entry(msgspec.Struct, omit_defaults=True):
 
 
 class ExperimentEntry(Entry):
-    """A built-in experiment. `start` marks the one of its folder to start with."""
+    """A built-in experiment. `start` is true for the experiment in each folder that a newcomer should run first."""
 
     pattern: str
     start: bool
 
 
 class PatternEntry(Entry):
-    """A built-in pattern. `broken` has the description of each broken variant."""
+    """A built-in protocol, such as Raft. `broken` describes each of its variants that has a deliberate bug."""
 
     group: str
     roles: list[str]
@@ -78,7 +79,7 @@ class SystemEntry(Entry):
 
 
 class WorkloadEntry(Entry):
-    """A workload."""
+    """A workload, with the names of the operations that its clients send."""
 
     operations: list[str]
     options: dict[str, Option]
@@ -93,32 +94,32 @@ class FaultEntry(Entry):
 
 
 class MetricEntry(Entry):
-    """A metric."""
+    """A metric. `better` is "higher" or "lower", and thresholds can select values by its `dimensions`."""
 
     unit: str
     better: str | None
     dimensions: list[str]
 
 
-def entries(kind: str) -> list[Entry]:
+def catalogue_entries(kind: str) -> list[Entry]:
     """Return all entries of a kind, such as "faults"."""
-    known = catalogue()
-    sources: dict[str, Iterable[Entry]] = {
-        "experiments": map(_experiment, library.names()),
-        "patterns": map(_pattern, known.patterns),
-        "systems": map(_system, known.systems),
-        "workloads": map(_workload, known.workloads),
-        "faults": map(_fault, known.faults),
-        "checks": map(_check, known.checks),
-        "metrics": map(_metric, known.metrics()),
+    names = catalogue()
+    entries_by_kind: dict[str, Iterable[Entry]] = {  # `map` is lazy: only the requested kind is imported.
+        "experiments": map(_experiment_entry, library.names()),
+        "patterns": map(_pattern_entry, names.patterns),
+        "systems": map(_system_entry, names.systems),
+        "workloads": map(_workload_entry, names.workloads),
+        "faults": map(_fault_entry, names.faults),
+        "checks": map(_check_entry, names.checks),
+        "metrics": map(_metric_entry, names.metrics()),
     }
-    return list(sources[kind])
+    return list(entries_by_kind[kind])
 
 
 def with_details(entry: Entry) -> Entry:
     """Return the entry with the fields that only its own page shows. They are too slow to compute for a list."""
     if isinstance(entry, PatternEntry):
-        return msgspec.structs.replace(entry, when=_triggers(load_pattern(entry.name)))
+        return msgspec.structs.replace(entry, when=_triggers_of(load_pattern(entry.name)))
     if isinstance(entry, FaultEntry):
         common = {key: meaning for key, meaning in key_docstrings(FaultTable).items() if key != "kind"}
         return msgspec.structs.replace(entry, common=common, example=_example_command(entry.name))
@@ -128,13 +129,14 @@ def with_details(entry: Entry) -> Entry:
 def _example_command(fault_kind: str) -> str:
     """Return a command that shows a built-in experiment with this fault, or "" if there is none."""
     for experiment in library.names():
-        if any(fault["kind"] == fault_kind for fault in _read(experiment).get("faults", ())):
+        if any(fault["kind"] == fault_kind for fault in _read_experiment(experiment).get("faults", ())):
             return f"chaosctl validate {experiment}"
     return ""
 
 
-def _pattern(name: str) -> PatternEntry:
+def _pattern_entry(name: str) -> PatternEntry:
     pattern = load_pattern(name)
+    # The docstring of the options class begins with a line about that class. Any further paragraphs are for users.
     _, _, details = (inspect.getdoc(pattern.options) or "").partition("\n\n")
     return PatternEntry(
         name=name,
@@ -143,7 +145,7 @@ def _pattern(name: str) -> PatternEntry:
         roles=list(pattern.roles),
         workloads=list(pattern.workloads),
         checks=list(pattern.checks),
-        options=_options(pattern.options),
+        options=_options_of(pattern.options),
         broken={name: _first_docstring_line(variant) for name, variant in pattern.broken.items()},
     )
 
@@ -153,50 +155,52 @@ def _first_docstring_line(documented: object) -> str:
     return docstring.partition("\n")[0]
 
 
-def _triggers(pattern: Pattern) -> Triggers:
+def _triggers_of(pattern: Pattern) -> Triggers:
     roles = tuple(pattern.roles.values())
-    points = [f"{role}.{point}" for role, kind in pattern.roles.items() for point in disk_points(kind)]
+    points = []
+    for role, role_class in pattern.roles.items():
+        points += [f"{role}.{point}" for point in disk_points(role_class)]
     return Triggers(message=list(message_types(roles)), event=list(event_names(roles)), point=points)
 
 
-def _system(name: str) -> SystemEntry:
+def _system_entry(name: str) -> SystemEntry:
     system = load_system(name)
-    missing = system.missing()
-    status = f"Not installed. Run: {missing}\n\n" if missing else f"Version {system.version()}. "
+    install_command = system.install_command()
+    status = f"Not installed. Run: {install_command}\n\n" if install_command else f"Version {system.version()}. "
     return SystemEntry(
         name=name,
         text=f"{status}{inspect.getdoc(system)}",
         workloads=list(system.workloads),
-        options=_options(system.Options),
+        options=_options_of(system.Options),
     )
 
 
-def _workload(name: str) -> WorkloadEntry:
+def _workload_entry(name: str) -> WorkloadEntry:
     workload = load_workload(name)
     return WorkloadEntry(
         name=name,
         text=inspect.getdoc(workload) or "",
         operations=list(workload.operations),
-        options=_options(workload.Options),
+        options=_options_of(workload.Options),
     )
 
 
-def _fault(name: str) -> FaultEntry:
-    kind = load_fault(name)
-    descriptions = key_docstrings(kind)
+def _fault_entry(name: str) -> FaultEntry:
+    fault = load_fault(name)
+    descriptions = key_docstrings(fault)
     own_keys = {}
-    for attribute, field in kind.model_fields.items():
+    for attribute, field in fault.model_fields.items():
         if attribute not in FaultTable.model_fields:
             key = field.alias or attribute
             own_keys[key] = descriptions.get(key, "")
-    return FaultEntry(name=name, text=inspect.getdoc(kind) or "", keys=own_keys)
+    return FaultEntry(name=name, text=inspect.getdoc(fault) or "", keys=own_keys)
 
 
-def _check(name: str) -> Entry:
+def _check_entry(name: str) -> Entry:
     return Entry(name=name, text=inspect.getdoc(load_check(name)) or "")
 
 
-def _metric(name: str) -> MetricEntry:
+def _metric_entry(name: str) -> MetricEntry:
     metric = load_metric(name)
     return MetricEntry(
         name=name,
@@ -207,28 +211,30 @@ def _metric(name: str) -> MetricEntry:
     )
 
 
-def _experiment(name: str) -> ExperimentEntry:
+def _experiment_entry(name: str) -> ExperimentEntry:
     """Describe a built-in experiment without validating its file."""
-    data = _read(name)
+    data = _read_experiment(name)
     topics = "".join(f"{topic.term}: " for topic in library.TOPICS if name.startswith(topic.prefix))
     return ExperimentEntry(
         name=name,
         text=topics + data.get("description", ""),
         pattern=str(data.get("system", {}).get("pattern", "")),
-        start=library.is_start(name),
+        start=library.is_starting_point(name),
     )
 
 
-def _read(name: str) -> dict[str, Any]:
+def _read_experiment(name: str) -> dict[str, Any]:
     return tomli.loads((library.folder() / f"{name}.toml").read_text(encoding="utf-8"))
 
 
-def _options(options: type[msgspec.Struct]) -> dict[str, Option]:
+def _options_of(options: type[msgspec.Struct]) -> dict[str, Option]:
     descriptions = option_docstrings(options)
-    return {field.name: Option(_default(field), descriptions[field.name]) for field in msgspec.structs.fields(options)}
+    return {
+        field.name: Option(_default_text(field), descriptions[field.name]) for field in msgspec.structs.fields(options)
+    }
 
 
-def _default(field: msgspec.structs.FieldInfo) -> str:
+def _default_text(field: msgspec.structs.FieldInfo) -> str:
     """Return the default of an option as the user would write it in TOML."""
     has_factory = field.default_factory is not msgspec.NODEFAULT
     default = field.default_factory() if has_factory else field.default

@@ -1,4 +1,8 @@
-"""The text of `chaosctl list`: one line for each of many entries, or the page of one."""
+"""Formats the entries of `chaosctl list` for the terminal: one line for each of many entries, or the page of one.
+
+A page is the entry's name, its description, and then *sections*. A section is a list of lines that begins with a blank
+one, or an empty list if there is nothing to show.
+"""
 
 import sys
 from collections.abc import Mapping, Sequence
@@ -21,28 +25,28 @@ MAX_COLUMNS = 120
 INDENT = "  "
 
 
-def summary(entries: Sequence[Entry]) -> str:
+def entry_lines(entries: Sequence[Entry]) -> str:
     """Return one line per entry. Lines are truncated only on a terminal, so that grep sees the full text."""
-    width = _width()
-    longest = min(max(len(entry.name) for entry in entries), width // 2)
-    starts = {entry.name for entry in entries if isinstance(entry, ExperimentEntry) and entry.start}
+    width = _page_width()
+    label_width = min(max(len(entry.name) for entry in entries), width // 2)
+    starting_points = {entry.name for entry in entries if isinstance(entry, ExperimentEntry) and entry.start}
     lines = []
     for entry in entries:
-        marker = "*" if entry.name in starts else " "
-        name = f"{marker} {entry.name:<{longest}}  "
+        marker = "*" if entry.name in starting_points else " "
+        name = f"{marker} {entry.name:<{label_width}}  "
         first_paragraph = entry.text.partition("\n\n")[0]
         text = " ".join(first_paragraph.split())
         if sys.stdout.isatty():
             text = shorten(text, width - len(name), placeholder=" ...")
         lines.append(name + text)
-    if starts:
+    if starting_points:
         lines += ["", "* Start with this one."]
     return "\n".join(lines)
 
 
-def page(entry: Entry) -> str:
-    """Return all about one entry."""
-    lines = _prose(entry.text) + _sections(entry)
+def entry_page(entry: Entry) -> str:
+    """Return the page of one entry."""
+    lines = _description_lines(entry.text) + _sections(entry)
     return "\n".join([entry.name, *(f"{INDENT}{line}".rstrip() for line in lines)])
 
 
@@ -50,39 +54,39 @@ def _sections(entry: Entry) -> list[str]:
     sections: list[list[str]] = []
     match entry:
         case ExperimentEntry():
-            sections = [_line("pattern", entry.pattern)]
+            sections = [_list_section("pattern", entry.pattern)]
         case PatternEntry():
             sections = [
-                _line("roles", *entry.roles),
-                _line("workloads", *entry.workloads),
-                _line("checks", *entry.checks),
-                _options(entry.options),
-                _table("broken variants", entry.broken),
-                _triggers(entry.when) if entry.when else [],
+                _list_section("roles", *entry.roles),
+                _list_section("workloads", *entry.workloads),
+                _list_section("checks", *entry.checks),
+                _options_section(entry.options),
+                _table_section("broken variants", entry.broken),
+                _triggers_section(entry.when) if entry.when else [],
             ]
         case SystemEntry():
-            sections = [_line("workloads", *entry.workloads), _options(entry.options)]
+            sections = [_list_section("workloads", *entry.workloads), _options_section(entry.options)]
         case WorkloadEntry():
-            sections = [_line("operations", *entry.operations), _options(entry.options)]
+            sections = [_list_section("operations", *entry.operations), _options_section(entry.options)]
         case FaultEntry():
             sections = [
-                _table("keys", entry.keys),
-                _table("keys of every fault", entry.common),
-                _line("example", entry.example),
+                _table_section("keys", entry.keys),
+                _table_section("keys of every fault", entry.common),
+                _list_section("example", entry.example),
             ]
         case MetricEntry():
             sections = [
-                _line("unit", entry.unit),
-                _line("better", entry.better or ""),
-                _line("dimensions", *entry.dimensions),
+                _list_section("unit", entry.unit),
+                _list_section("better", entry.better or ""),
+                _list_section("dimensions", *entry.dimensions),
             ]
     return [line for section in sections for line in section]
 
 
-def _triggers(when: Triggers) -> list[str]:
-    """Return a pattern's messages, events and points, with an example `when` for each."""
+def _triggers_section(when: Triggers) -> list[str]:
+    """Return a pattern's messages, events and points, with an example of a fault's `when` for each."""
     rows = {"message": ", ".join(when.message), "event": ", ".join(when.event), "point": ", ".join(when.point)}
-    lines = [*_table("what a fault can wait for", rows), "", "for example:"]
+    lines = [*_table_section("what a fault can wait for", rows), "", "for example:"]
     if when.message:
         lines.append(f'  when = {{ message = "{when.message[0]}", nth = 3 }}  # the third one')
     if when.event:
@@ -92,48 +96,50 @@ def _triggers(when: Triggers) -> list[str]:
     return [*lines, "", "Sending a message is a point too: ROLE.send.MESSAGE, or with reply or rpc."]
 
 
-def _prose(text: str) -> list[str]:
+def _description_lines(text: str) -> list[str]:
     """Rewrap the paragraphs and lists of a docstring."""
     lines: list[str] = []
     for paragraph in text.split("\n\n"):
         items = paragraph.splitlines() if paragraph.startswith("- ") else [" ".join(paragraph.split())]
-        margin = "  " if len(items) > 1 else ""
+        margin = "  " if len(items) > 1 else ""  # Aligns the wrapped lines of a list item with the text after "- ".
         lines.append("")
         for item in items:
-            lines += _wrapped(item, margin)
-    return lines[1:]
+            lines += _wrap(item, margin)
+    return lines[1:]  # No blank line before the first paragraph.
 
 
-def _line(title: str, *values: str) -> list[str]:
+def _list_section(title: str, *values: str) -> list[str]:
     """Return a section of the form "title: a, b", or nothing without values."""
-    return ["", *_labelled(f"{title}: ", ", ".join(values))] if any(values) else []
+    return ["", *_wrap_with_label(f"{title}: ", ", ".join(values))] if any(values) else []
 
 
-def _options(options: Mapping[str, Option]) -> list[str]:
-    longest = max(map(len, options), default=0)
-    rows = {f"{name:<{longest}}  {option.default}": option.meaning for name, option in options.items()}
-    return _table("options", rows)
+def _options_section(options: Mapping[str, Option]) -> list[str]:
+    label_width = max(map(len, options), default=0)
+    rows = {f"{name:<{label_width}}  {option.default}": option.meaning for name, option in options.items()}
+    return _table_section("options", rows)
 
 
-def _table(title: str, rows: Mapping[str, str]) -> list[str]:
+def _table_section(title: str, rows: Mapping[str, str]) -> list[str]:
     """Return a section of aligned labels and texts, or nothing without rows."""
     if not rows:
         return []
-    longest = max(map(len, rows))
+    label_width = max(map(len, rows))
     lines = ["", f"{title}:"]
     for label, text in rows.items():
         if text:
-            lines += _labelled(f"  {label:<{longest}}  ", text)
+            lines += _wrap_with_label(f"  {label:<{label_width}}  ", text)
     return lines
 
 
-def _labelled(label: str, text: str) -> list[str]:
-    return _wrapped(label + text, " " * len(label))
+def _wrap_with_label(label: str, text: str) -> list[str]:
+    return _wrap(label + text, " " * len(label))
 
 
-def _wrapped(text: str, margin: str) -> list[str]:
-    return wrap(text, _width() - len(INDENT), subsequent_indent=margin, break_on_hyphens=False, break_long_words=False)
+def _wrap(text: str, margin: str) -> list[str]:
+    return wrap(
+        text, _page_width() - len(INDENT), subsequent_indent=margin, break_on_hyphens=False, break_long_words=False
+    )
 
 
-def _width() -> int:
+def _page_width() -> int:
     return min(terminal_width(), MAX_COLUMNS)

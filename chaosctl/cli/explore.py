@@ -2,6 +2,9 @@
 
 A point is a named place in a role's code, such as just before a disk write. A schedule is the fault, or pair of
 faults, of one run.
+
+There are two searches. A pattern is simulated once per schedule, on all cores. An *application*, which consists of the
+user's own services and real databases, cannot be simulated. It runs on real processes, and gets one fault at a time.
 """
 
 from functools import partial
@@ -11,20 +14,21 @@ from typing import Annotated
 import typer
 
 from chaosctl.catalogue import catalogue
-from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, seconds_of
+from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
-from chaosctl.history.folder import HTML, below, read_run, safe_name
+from chaosctl.history.folder import HTML_REPORT_FILE, safe_join, safe_name
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports import explore_text
-from chaosctl.search.application.explore import Subject, explore_application
+from chaosctl.search.application.explore import ApplicationFile, explore_application
 from chaosctl.search.dask_pool import simulation_pool
-from chaosctl.search.explore import Breadth, as_document, write_files
-from chaosctl.search.explore import explore as explore_all
+from chaosctl.search.explore import ExploreOptions, as_document, write_files
+from chaosctl.search.explore import explore as explore_schedules
 from chaosctl.search.schedules import try_schedule
 
 
@@ -62,44 +66,47 @@ def explore(
 
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
-    limit_s = seconds_of("--time", seconds) if seconds else None
-    breadth = Breadth(pairs, limit, limit_s, occurrences)
-    file = find(experiment)
-    loaded = load_file(file, catalogue(), overrides or [])
-    if loaded.is_application:
+    limit_s = parse_seconds("--time", seconds) if seconds else None
+    options = ExploreOptions(pairs=pairs, limit=limit, seconds=limit_s, occurrences=occurrences)
+    file = find_experiment(experiment)
+    loaded_experiment = load_file(file, catalogue(), overrides or [])
+
+    if loaded_experiment.is_application:
         if pairs or workers or dask:
             raise BadInput("--pairs, --workers and --dask need a simulation. An application gets one fault at a time.")
-        subject = Subject(file, overrides or [], loaded, partial(plan_of, seed=None, simulate=False))
-        raise typer.Exit(_explore_application(subject, breadth, results, as_json=as_json, as_html=as_html))
+        plan_on_processes = partial(plan_of, seed=None, simulate=False)
+        application = ApplicationFile(file, overrides or [], loaded_experiment, plan_on_processes)
+        raise typer.Exit(_explore_application(application, options, results, as_json=as_json, as_html=as_html))
 
-    plan = plan_of(loaded, file, seed=None, simulate=True)
+    plan = plan_of(loaded_experiment, file, seed=None, simulate=True)
     pool = simulation_pool(try_schedule, dask, workers)
     seed = plan.experiment.seed or 0
     with interruptible(), ProgressLine() as line:
-        result = explore_all(plan.experiment, seed, breadth, pool, lambda state: line.show(state.progress))
+        result = explore_schedules(plan.experiment, seed, options, pool, lambda state: line.show(state.progress))
 
     document = as_document(result, write_files(result, results))
     if as_json:
         print_json(document)
     else:
-        width = terminal_width()
-        typer.echo(explore_text.render(document, stdout_symbols(), width) + "\n")
+        typer.echo(explore_text.render(document, stdout_symbols(), terminal_width()) + "\n")
     if as_html:
-        from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415 - slow to import.
+        from chaosctl.reports.html.explore_page import explore_page  # noqa: PLC0415 - slow to import.
 
-        folder = below(results, safe_name(plan.experiment.name), "explore")
+        folder = safe_join(results, safe_name(plan.experiment.name), "explore")
         write_page(folder / "explore.html", explore_page(document))
     raise typer.Exit(result.exit_code)
 
 
-def _explore_application(subject: Subject, breadth: Breadth, results: Path, *, as_json: bool, as_html: bool) -> int:
+def _explore_application(
+    application: ApplicationFile, options: ExploreOptions, results: Path, *, as_json: bool, as_html: bool
+) -> int:
     """Explore an application, print the result, and return the exit code."""
     with interruptible(), ProgressLine() as line:
-        exploration = explore_application(subject, breadth, results, line)
+        exploration = explore_application(application, options, results, line)
     folder = Path(exploration.folder)
     print_run(folder, as_json=as_json)
     if as_html:
         from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 
-        write_page(folder / HTML, page.render(read_run(folder)))
+        write_page(folder / HTML_REPORT_FILE, page.render(read_run(folder)))
     return exploration.exit_code

@@ -1,4 +1,8 @@
-"""Output for GitHub Actions: annotations and the job summary."""
+"""Output for GitHub Actions: annotations and the job summary.
+
+An annotation is a line of output such as `::error file=raft.toml,line=3::...`, which GitHub shows at that line of the
+file. The job summary is Markdown that GitHub shows on the page of the workflow run.
+"""
 
 import os
 from collections.abc import Iterable

@@ -1,4 +1,9 @@
-"""The table of commands, their lazy loading, and the layout of `--help`."""
+"""The table of commands, their lazy loading, and the layout of `--help`.
+
+Importing every command would make `chaosctl --help` slow. So the table has each command's line of help, and its module
+is imported only when the command is called. The two classes override Typer's formatting hooks for a more compact page.
+Their `Any` parameters are Click's contexts, formatters and options, whose types Typer does not export.
+"""
 
 from typing import Any, NamedTuple
 
@@ -6,7 +11,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command
 
-from chaosctl.errors import explained
+from chaosctl.error_messages import converting_errors
 from chaosctl.registry import load
 
 
@@ -17,7 +22,7 @@ class CommandEntry(NamedTuple):
     short_help: str
 
 
-GROUPS = {
+COMMAND_GROUPS = {
     "Start": {
         "new": CommandEntry("new:new", "Write a program or an experiment to start from."),
         "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
@@ -40,11 +45,12 @@ GROUPS = {
 """Every command that `--help` shows, in this order."""
 
 COMMANDS = {
-    **{name: entry for commands in GROUPS.values() for name, entry in commands.items()},
+    **{name: entry for commands in COMMAND_GROUPS.values() for name, entry in commands.items()},
     "node": CommandEntry("node:node", "Run one node of a pattern on stdin and stdout."),
 }
+"""Every command. `--help` leaves out `node`, which only other tools call."""
 
-EXIT_CODES = """\
+EXIT_CODES_HELP = """\
 Exit codes:
   0 as expected     1 not as expected, or worse than the baseline
   2 input error     3 run error     4 unknown     130 interrupted"""
@@ -53,6 +59,7 @@ BUILT_IN_OPTION_HELP = {"--help": "Show this help.", "--install-completion": "In
 """Replaces the help of the options that Typer adds."""
 
 HIDDEN_OPTION = "--show-completion"
+"""Typer adds this option too. It still works, but the help leaves it out."""
 
 
 class Command(TyperCommand):
@@ -65,7 +72,7 @@ class Command(TyperCommand):
 
     def format_help_text(self, _ctx: Any, formatter: Any) -> None:
         """Write the docstring."""
-        _write_text(self, formatter)
+        _write_docstring(self, formatter)
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write one line per option."""
@@ -77,11 +84,12 @@ class Command(TyperCommand):
         formatter.write(f"{self.epilog}\n" if self.epilog else "")
 
 
-class Commands(TyperGroup):
+class LazyCommandGroup(TyperGroup):
     """The top-level group. It imports a command's module only when needed, which keeps startup fast."""
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
+        # These placeholders only supply names and short help. `get_command` builds the real command.
         self.commands = {name: Command(name, short_help=entry.short_help) for name, entry in COMMANDS.items()}
 
     def get_command(self, _ctx: Any, cmd_name: str) -> Any:
@@ -90,30 +98,31 @@ class Commands(TyperGroup):
             return None
         entry = COMMANDS[cmd_name]
         function = load(f"chaosctl.cli.{entry.function}")
-        # Typer would exit with 1 on EPIPE or EOF, but 1 is reserved for regressions.
-        explain_errors = explained(but=(typer.Exit, typer.Abort))
+        # We convert errors before Typer sees them. It would exit with 1 on EPIPE or EOF, but 1 means a regression.
+        with_error_messages = converting_errors(but=(typer.Exit, typer.Abort))
 
-        program = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
-        register = program.command(
+        # Typer builds commands only from applications, so we wrap the function in one.
+        single_command_app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
+        register = single_command_app.command(
             cmd_name,
             cls=Command,
             short_help=entry.short_help,
-            epilog=EXIT_CODES if cmd_name in {"run", "test"} else None,
+            epilog=EXIT_CODES_HELP if cmd_name in {"run", "test"} else None,
             hidden=cmd_name == "node",
         )
-        register(explain_errors(function))
-        return get_command(program)
+        register(with_error_messages(function))
+        return get_command(single_command_app)
 
     def format_help_text(self, _ctx: Any, formatter: Any) -> None:
         """Write the two lines that say what chaosctl does and how to start."""
-        _write_text(self, formatter)
+        _write_docstring(self, formatter)
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the commands before the options."""
-        width = max(len(name) for names in GROUPS.values() for name in names)
-        for title, names in GROUPS.items():
+        width = max(len(name) for name in COMMANDS)
+        for title, commands in COMMAND_GROUPS.items():
             formatter.write(f"{title}:\n")
-            for name, entry in names.items():
+            for name, entry in commands.items():
                 formatter.write(f"  {name:<{width}}  {entry.short_help}\n")
         _write_options(self, ctx, formatter)
 
@@ -126,7 +135,7 @@ def _usage(argument: Any) -> str:
     return name if argument.required else f"[{name}]"
 
 
-def _write_text(command: Any, formatter: Any) -> None:
+def _write_docstring(command: Any, formatter: Any) -> None:
     formatter.write("\n")
     with formatter.indentation():
         for paragraph in (command.help or "").split("\n\n"):

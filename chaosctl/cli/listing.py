@@ -1,4 +1,13 @@
-"""`chaosctl list`: print an overview of the catalogue, all names of one kind, one name, or search results."""
+"""`chaosctl list`: print an overview of the catalogue, all names of one kind, one name, or search results.
+
+    chaosctl list                     the overview
+    chaosctl list faults              one line for each name of the kind "faults"
+    chaosctl list faults partition    the page of one name
+    chaosctl list XA                  "XA" is not a kind, so this searches the experiments
+
+The *catalogue* is everything that chaosctl has built in. `entries.py` describes its names, and `entry_text.py` formats
+them. The overview needs neither, which keeps it fast.
+"""
 
 import re
 from collections.abc import Collection
@@ -14,7 +23,7 @@ from chaosctl.checkers import CHECKS
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment import library
-from chaosctl.experiment.suggestions import nearest, unknown
+from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.faults import FAULTS
 from chaosctl.metrics import METRICS
 from chaosctl.systems import SYSTEMS
@@ -24,6 +33,7 @@ if TYPE_CHECKING:
     from chaosctl.cli.entries import Entry
 
 FIRST_EXPERIMENT = "raft-election/leader-crash"
+OVERVIEW_WIDTH = 80
 
 
 class Kind(StrEnum):
@@ -47,8 +57,8 @@ class OverviewLine(NamedTuple):
 
     def text(self) -> str:
         text = self.introduction + ", ".join(self.examples)
-        more = len(self.names) - len(self.examples)
-        return f"{text}, and {more} more" if more else text
+        other_count = len(self.names) - len(self.examples)
+        return f"{text}, and {other_count} more" if other_count else text
 
 
 OVERVIEW = {
@@ -76,55 +86,55 @@ def list_(
     if kind is None and not as_json:
         typer.echo("\n".join(_overview()))
         return
-    from chaosctl.cli.entries import entries, with_details  # noqa: PLC0415 - slow, and not needed for the overview.
-    from chaosctl.cli.entry_text import page, summary  # noqa: PLC0415 - as above.
+    from chaosctl.cli.entries import catalogue_entries, with_details  # noqa: PLC0415 - slow, and not needed for the overview.
+    from chaosctl.cli.entry_text import entry_lines, entry_page  # noqa: PLC0415 - as above.
 
     if kind is None:
-        print_json({section.value: entries(section) for section in Kind})
+        print_json({section.value: catalogue_entries(section) for section in Kind})
         return
 
     words = name or []
     if kind not in list(Kind):
         phrase = " ".join([kind, *words])
         kind = Kind.EXPERIMENTS.value
-        shown = _search(phrase, entries(kind))
-        text = summary(shown)
+        entries = _search_experiments(phrase, catalogue_entries(kind))
+        text = entry_lines(entries)
     elif words:
-        entry = with_details(_find(kind, " ".join(words), entries(kind)))
-        shown = [entry]
-        text = page(entry)
+        entry = with_details(_find_entry(kind, " ".join(words), catalogue_entries(kind)))
+        entries = [entry]
+        text = entry_page(entry)
     else:
-        shown = entries(kind)
-        text = summary(shown)
+        entries = catalogue_entries(kind)
+        text = entry_lines(entries)
 
     if as_json:
-        print_json({kind: shown})
+        print_json({kind: entries})
     else:
         typer.echo(text)
 
 
-def _find(kind: str, name: str, entries: list["Entry"]) -> "Entry":
+def _find_entry(kind: str, name: str, entries: list["Entry"]) -> "Entry":
     """Return the entry with this name, or raise BadInput that suggests the closest one."""
     for entry in entries:
         if entry.name == name:
             return entry
-    raise BadInput(unknown(kind.removesuffix("s"), name, [entry.name for entry in entries]))
+    raise BadInput(unknown_name_text(kind.removesuffix("s"), name, [entry.name for entry in entries]))
 
 
-def _search(phrase: str, experiments: list["Entry"]) -> list["Entry"]:
+def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"]:
     """Return the experiments whose name or text has these whole words. Raises BadInput if there is none."""
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
-        raise BadInput(unknown("kind", phrase, kinds))
-    matches = [entry for entry in experiments if _words(phrase) in _words(f"{entry.name} {entry.text}")]
+        raise BadInput(unknown_name_text("kind", phrase, kinds))
+    matches = [entry for entry in experiments if _padded_words(phrase) in _padded_words(f"{entry.name} {entry.text}")]
     if not matches:
-        closest = nearest(phrase, [*kinds, *(topic.term for topic in library.TOPICS)])
+        closest = nearest_name(phrase, [*kinds, *(topic.term for topic in library.TOPICS)])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
         raise BadInput(f'No experiment mentions "{phrase}". {hint}')
     return matches
 
 
-def _words(text: str) -> str:
+def _padded_words(text: str) -> str:
     """Return the words in lower case, each between spaces, so that "CAP" does not match "capacity"."""
     return " ".join(["", *re.findall(r"\w+", text.casefold()), ""])
 
@@ -140,12 +150,20 @@ def _overview() -> list[str]:
     for group, names in groups.items():
         label = f"  {group:<14}"
         lines += wrap(
-            ", ".join(names), width=80, initial_indent=label, subsequent_indent=" " * len(label), break_on_hyphens=False
+            ", ".join(names),
+            width=OVERVIEW_WIDTH,
+            initial_indent=label,
+            subsequent_indent=" " * len(label),
+            break_on_hyphens=False,
         )
     lines += [_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
-    lines += ["", "One kind, or one name:   chaosctl list faults    chaosctl list faults partition"]
-    return [*lines, "Search the experiments:  chaosctl list XA"]
+    lines += [
+        "",
+        "One kind, or one name:   chaosctl list faults    chaosctl list faults partition",
+        "Search the experiments:  chaosctl list XA",
+    ]
+    return lines
 
 
-def _overview_row(kind: Kind, known: Collection[str], text: str) -> str:
-    return f"{kind.value:<12} {len(known):<3}  {text}"
+def _overview_row(kind: Kind, names: Collection[str], text: str) -> str:
+    return f"{kind.value:<12} {len(names):<3}  {text}"

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shlex
 from pathlib import Path
 from typing import Annotated
@@ -11,13 +10,15 @@ import typer
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.cli.output import print_json
-from chaosctl.errors import BadInput, cannot_write
+from chaosctl.error_messages import cannot_write
+from chaosctl.errors import BadInput
 from chaosctl.experiment.examples import EXAMPLES
 from chaosctl.experiment.schema import schema
 from chaosctl.experiment.starter import starter
-from chaosctl.experiment.suggestions import unknown
+from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.validation import NAME_SYNTAX
 
-CHOICES = """\
+USAGE_EXAMPLES = """\
   chaosctl new service                 an HTTP service with three nodes
   chaosctl new application             an API with PostgreSQL and Redis
   chaosctl new pattern                 a protocol that runs in simulation
@@ -30,7 +31,7 @@ def new(
     pattern: Annotated[
         str | None, typer.Option("--pattern", "-p", metavar="NAME", help="Pattern to test. See: chaosctl list patterns")
     ] = None,
-    schema: Annotated[
+    print_schema: Annotated[
         bool, typer.Option("--schema", help="Print the JSON Schema of experiment files for your editor.")
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print the names of the files as JSON.")] = False,
@@ -42,11 +43,12 @@ def new(
 
     Example: chaosctl new service
     """
-    if schema:
-        print_schema()
+    if print_schema:
+        typer.echo(json.dumps(schema(catalogue()), indent=2))
         return
     if name is None:
-        raise BadInput(f"Choose what to write:\n{CHOICES}")
+        raise BadInput(f"Choose what to write:\n{USAGE_EXAMPLES}")
+
     if pattern is not None:
         path = Path(name if name.endswith(".toml") else f"{name}.toml")
         files = {path: _experiment_text(path, pattern)}
@@ -55,27 +57,24 @@ def new(
         files = EXAMPLES[name].read()
         advice = EXAMPLES[name].advice
     else:
-        raise BadInput(f"{unknown('example', name, list(EXAMPLES))}\n{CHOICES}")
+        raise BadInput(f"{unknown_name_text('example', name, list(EXAMPLES))}\n{USAGE_EXAMPLES}")
+
     _create_files(files)
-    written = [str(path) for path in files]
+    file_names = [str(path) for path in files]
     if as_json:
-        print_json({"files": written})
+        print_json({"files": file_names})
     else:
-        typer.echo(f"Wrote {', '.join(written)}.\n{advice}")
+        typer.echo(f"Wrote {', '.join(file_names)}.\n{advice}")
 
 
-def print_schema() -> None:
-    """Print the JSON Schema of experiment files on stdout."""
-    typer.echo(json.dumps(schema(catalogue()), indent=2))
-
-
-def _experiment_text(path: Path, pattern: str) -> str:
-    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}", path.stem):
+def _experiment_text(path: Path, pattern_name: str) -> str:
+    """Return the starter file for a pattern. Raises BadInput if the file's name or the pattern is invalid."""
+    if not NAME_SYNTAX.fullmatch(path.stem):
         raise BadInput(f"{path}: a name consists of letters, digits and hyphens.")
-    if pattern not in catalogue().patterns:
-        raise BadInput(f"--pattern: {unknown('pattern', pattern, catalogue().patterns)}")
-    chosen = load_pattern(pattern)
-    return starter(path.stem, str(path), chosen, load_workload(chosen.workloads[0]).Options)
+    if pattern_name not in catalogue().patterns:
+        raise BadInput(f"--pattern: {unknown_name_text('pattern', pattern_name, catalogue().patterns)}")
+    pattern = load_pattern(pattern_name)
+    return starter(path.stem, str(path), pattern, load_workload(pattern.workloads[0]).Options)
 
 
 def _create_files(files: dict[Path, str]) -> None:

@@ -8,7 +8,7 @@ import typer
 from chaosctl.errors import BadInput
 
 
-def seconds_of(option: str, text: str) -> float:
+def parse_seconds(option: str, text: str) -> float:
     """Parse the value of an option, such as "60s". Raises BadInput that names the option."""
     from chaosctl.experiment.values import parse_duration  # noqa: PLC0415 - `--help` needs no pydantic.
 
@@ -35,7 +35,7 @@ Overrides = Annotated[
 
 Results = Annotated[Path, typer.Option(metavar="FOLDER", help="Write results to this folder. Default: results")]
 
-Recorded = Annotated[Path, typer.Option(metavar="FOLDER", help="Look for runs in this folder. Default: results")]
+RecordedResults = Annotated[Path, typer.Option(metavar="FOLDER", help="Look for runs in this folder. Default: results")]
 
 WithBaseline = Annotated[
     bool, typer.Option("--baseline", help="Compare with the saved baseline. Exit with 1 if worse.")

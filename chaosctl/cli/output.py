@@ -31,7 +31,7 @@ def print_json(document: Mapping[str, object]) -> None:
 
 
 def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
-    """Print on stdout what changed since the baseline."""
+    """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
     from chaosctl.reports.baseline_text import render  # noqa: PLC0415 - slow to import.
 
     if as_json:

@@ -1,6 +1,7 @@
 """Turns the experiments named on the command line into plans, runs them, and records which ones ran.
 
 A plan is an experiment that is ready to run: its seed is chosen, and its pattern, workloads and programs are located.
+It is made for one of the two *runtimes*: a simulation in this process, or real processes in real time.
 """
 
 import secrets
@@ -14,14 +15,19 @@ import typer
 
 from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.cli.programs import resolve_programs
-from chaosctl.cli.progress import showing_steps
+from chaosctl.cli.progress import showing_progress
 from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.folder import CommandRuns, save_command
+from chaosctl.history.run_lookup import CommandRuns, save_command
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import RunResult, Watcher, run_in_simulation, run_on_processes, run_slow_enough
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
+from chaosctl.runner.slow_motion import run_slow_enough
+
+RANDOM_SEED_BITS = 32
+"""Keeps a random seed short enough to type after --seed."""
 
 
 def load_plans(
@@ -32,7 +38,7 @@ def load_plans(
     diagnostics: list[Diagnostic] = []
     for name in names:
         try:
-            plans.append(load_plan(find(name), seed=seed, overrides=overrides, simulate=simulate))
+            plans.append(load_plan(find_experiment(name), seed=seed, overrides=overrides, simulate=simulate))
         except BadInput as error:
             diagnostics.extend(error.diagnostics)
     if diagnostics:
@@ -52,14 +58,16 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     simulated and the user's programs run as processes. Raises BadInput if the experiment cannot use that runtime.
     """
     if simulate is None:
-        simulate = not experiment.system.is_yours
+        simulate = not experiment.system.is_external
     _require_allowed_runtime(experiment, path, simulate=simulate)
-    if experiment.system.is_yours:
+    if experiment.system.is_external:
         experiment = resolve_programs(experiment, path, simulate=simulate)
 
     pattern = pattern_of(experiment)
     if seed is None:
-        seed = secrets.randbelow(2**32) if experiment.seed is None else experiment.seed
+        seed = experiment.seed
+    if seed is None:
+        seed = secrets.randbits(RANDOM_SEED_BITS)
     plan = make_plan(experiment, seed, pattern, load_workload)
     if simulate:
         _require_no_real_servers(plan, path)
@@ -86,14 +94,15 @@ def _require_no_real_servers(plan: Plan, path: Path) -> None:
         )
 
 
-@showing_steps()
+@showing_progress()
 def run_one(
     plan: Plan, results: Path, *, simulate: bool, verbose: bool = False, slowdown: float | None = None
 ) -> RunResult:
     """Run a plan and record it below `results`.
 
-    Runs on processes show live progress, or with `verbose` the stderr of the nodes. Without a `slowdown`, chaosctl
-    chooses the factor that this machine needs.
+    Runs on processes show live progress, or with `verbose` the stderr of the nodes. With a `slowdown` of 4, such a run
+    and all its timeouts take four times as long, so that a busy machine can keep up. If it is None, chaosctl chooses
+    the factor that this machine needs.
     """
     if simulate:
         return run_in_simulation(plan, results)
@@ -116,7 +125,8 @@ def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
         save_command(results, command)
 
 
-def _watcher(*, verbose: bool) -> Watcher | None:
+def _watcher(*, verbose: bool) -> Watcher:
+    """Return the function that shows a run on processes while it is in progress."""
     if verbose:
         from chaosctl.reports.node_logs import follow  # noqa: PLC0415 - only needed with --verbose.
 

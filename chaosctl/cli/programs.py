@@ -3,6 +3,10 @@
 Paths become absolute, because each node runs in its own folder and the copy of the experiment in the results must stay
 runnable.
 
+An experiment names its programs in one of three ways. `system.command` is a node that speaks Maelstrom's protocol.
+`system.service` is one server, either the user's own or of a `kind` that chaosctl knows, such as etcd.
+`system.services` is an *application*: several named services, databases and brokers.
+
 Throughout, `path` is the experiment file and `key` is a place in it, such as "system.command". Errors begin with both.
 """
 
@@ -16,11 +20,11 @@ import typer
 from chaosctl.errors import BadInput, require_linux
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.model import Experiment, FaultTable, Service, System
-from chaosctl.experiment.service import mechanism, packet_settings
-from chaosctl.experiment.suggestions import nearest
+from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable
+from chaosctl.experiment.service import packet_settings, transport_of
+from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml_positions import path_text
-from chaosctl.linux.namespaces import why_not
+from chaosctl.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.masking import references
 from chaosctl.systems.system import load_system
 from chaosctl.text import shell_argument
@@ -48,7 +52,7 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
     return experiment.model_copy(update={"system": system, "faults": faults})
 
 
-def _why_not_simulated(system: System, path: Path) -> str:
+def _why_not_simulated(system: SystemTable, path: Path) -> str:
     if system.services:
         return (
             "system.services: an application cannot be simulated. "
@@ -60,18 +64,7 @@ def _why_not_simulated(system: System, path: Path) -> str:
     return f"system.command: your own node cannot be simulated. {advice}"
 
 
-def _resolve_system(system: System, path: Path) -> System:
-    resolved: dict[str, object] = {}
-    if system.command:
-        resolved["command"] = _resolve_command(system.command, path, "system.command")
-    if system.services:
-        resolved["services"] = {
-            name: _resolve_service(service, path, f"system.services.{name}")
-            for name, service in system.services.items()
-        }
-    if system.service:
-        resolved["service"] = _resolve_service(system.service, path, "system.service")
-    return system.model_copy(update=resolved)
+# What this machine must have.
 
 
 def _require_system(experiment: Experiment, path: Path) -> None:
@@ -79,10 +72,10 @@ def _require_system(experiment: Experiment, path: Path) -> None:
     system = experiment.system
     if system.service and system.service.kind:
         system_class = load_system(system.service.kind)
-        if missing := system_class.missing():
-            raise BadInput(f"{path}: system.service.kind: {system.subject} is not installed. Run: {missing}")
-        if too_old := system_class.too_old_for(system.service.options):
-            raise BadInput(f"{path}: system.service.options.{too_old} Put the folder of a newer one first in PATH.")
+        if install_command := system_class.install_command():
+            raise BadInput(f"{path}: system.service.kind: {system.subject} is not installed. Run: {install_command}")
+        if problem := system_class.why_too_old_for(system.service.options):
+            raise BadInput(f"{path}: system.service.options.{problem} Put the folder of a newer one first in PATH.")
 
 
 def _require_servers(experiment: Experiment, path: Path) -> None:
@@ -90,26 +83,38 @@ def _require_servers(experiment: Experiment, path: Path) -> None:
     for name, kind in experiment.system.servers().items():
         from chaosctl.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
 
-        if missing := SERVERS[kind].missing():
-            raise BadInput(f"{path}: system.services.{name}.kind: needs {kind} and its Python driver. Run: {missing}")
+        if install_command := SERVERS[kind].install_command():
+            raise BadInput(
+                f"{path}: system.services.{name}.kind: needs {kind} and its Python driver. Run: {install_command}"
+            )
 
 
 def _require_namespaces(experiment: Experiment, path: Path) -> None:
-    """Raise BadInput if the run needs network namespaces and has none. Warn if they would only shield a server."""
+    """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
+
+    The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
+    "streams" uses a TCP proxy, and needs them only to hide real servers from other users. There we warn and go on.
+    """
     system = experiment.system
-    if mechanism(experiment) == "packets" and (reason := why_not()):
-        place = next(packet_settings(experiment), ("system", "service", "network"))
-        raise BadInput(f"{path}: {path_text(place)}: needs a network for each node, but {reason}")
+    transport = transport_of(experiment)
     has_servers = any(service.kind for service in system.all_services().values())
-    if has_servers and mechanism(experiment) == "streams" and (reason := why_not()):
-        typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
+    uses_namespaces = transport == "packets" or (transport == "streams" and has_servers)
+    reason = why_namespaces_are_forbidden() if uses_namespaces else None
+    if not reason:
+        return
+
+    if transport == "packets":
+        # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
+        setting = next(packet_settings(experiment), ("system", "service", "network"))
+        raise BadInput(f"{path}: {path_text(setting)}: needs a network for each node, but {reason}")
+    typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
 
 
 def _require_variables(experiment: Experiment, path: Path) -> None:
     """Raise BadInput for a `${NAME}` that the environment lacks."""
     for name in references(tables_with_secrets(as_written(experiment))):
         if name not in os.environ:
-            closest = nearest(name, list(os.environ))
+            closest = nearest_name(name, list(os.environ))
             advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
             raise BadInput(f"{_location_of(name, path)}: the environment variable {name} is not set. {advice}")
 
@@ -123,31 +128,51 @@ def _location_of(variable: str, path: Path) -> str:
     return str(path)
 
 
-def _resolve_service(service: Service, path: Path, key: str) -> Service:
-    resolved: dict[str, object] = {}
+# Making paths absolute.
+
+
+def _resolve_system(system: SystemTable, path: Path) -> SystemTable:
+    changes: dict[str, object] = {}
+    if system.command:
+        changes["command"] = _resolve_command(system.command, path, "system.command")
+    if system.services:
+        changes["services"] = {
+            name: _resolve_service(service, path, f"system.services.{name}")
+            for name, service in system.services.items()
+        }
+    if system.service:
+        changes["service"] = _resolve_service(system.service, path, "system.service")
+    return system.model_copy(update=changes)
+
+
+def _resolve_service(service: ServiceTable, path: Path, key: str) -> ServiceTable:
+    changes: dict[str, object] = {}
     if service.ca_file:
-        resolved["ca_file"] = ca_file = str((path.parent / service.ca_file).absolute())
+        ca_file = str((path.parent / service.ca_file).absolute())
         if not os.path.isfile(ca_file):
             raise BadInput(f"{path}: {key}.ca_file: no such file: {ca_file}.")
-    return service.model_copy(update=resolved | _resolve_start(service, path, key))
+        changes["ca_file"] = ca_file
+    changes |= _resolve_start(service, path, key)
+    return service.model_copy(update=changes)
 
 
-def _resolve_start(service: Service, path: Path, key: str) -> dict[str, object]:
+def _resolve_start(service: ServiceTable, path: Path, key: str) -> dict[str, object]:
     """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
     if not service.start:
         return {}
     if service.folder == "{data}":  # The node's data folder does not exist before the run.
-        return {"start": _installed_program(service.start, path, f"{key}.start")}
+        return {"start": _resolve_installed_command(service.start, path, f"{key}.start")}
 
     base = path.parent if path.is_file() else Path()
     folder = (base / (service.folder or "")).absolute()
     if not os.path.isdir(folder):
         raise BadInput(f"{path}: {key}.folder: no such folder: {folder}.")
 
-    located = _installed_program(_with_absolute_paths(service.start, [folder]), path, f"{key}.start")
-    # Only the program and its script are looked for. In `npm start`, a file called start means nothing.
-    first_argument = 2 if _script_of(located) else 1
-    start = [*located[:first_argument], *service.start[first_argument:]]
+    absolute_command = _resolve_installed_command(_with_absolute_paths(service.start, [folder]), path, f"{key}.start")
+    # Keep the absolute paths only for the program and its script, and restore the other words as the user wrote them.
+    # Otherwise `npm start` would break in a folder that happens to contain a file called start.
+    first_argument = 2 if _script_of(absolute_command) else 1
+    start = [*absolute_command[:first_argument], *service.start[first_argument:]]
     return {"start": start, "folder": str(folder)}
 
 
@@ -155,27 +180,29 @@ def _resolve_fault(fault: FaultTable, path: Path, key: str) -> FaultTable:
     """Resolve the programs of a `command` fault. Other faults stay unchanged."""
     if fault.kind != "command":
         return fault
-    commands = {name: getattr(fault, name) for name in ("start", "end")}
-    resolved = {name: _installed_program(words, path, f"{key}.{name}") for name, words in commands.items() if words}
-    return fault.model_copy(update=resolved)
+    changes = {}
+    for name in ("start", "end"):
+        if command := getattr(fault, name):
+            changes[name] = _resolve_installed_command(command, path, f"{key}.{name}")
+    return fault.model_copy(update=changes)
 
 
-def _installed_program(command: Sequence[str], path: Path, key: str) -> list[str]:
-    resolved = _resolve_command(command, path, key)
-    if shutil.which(resolved[0]) is None:
-        raise BadInput(f"{path}: {key}: no such program: {resolved[0]}. Install it, or correct the file.")
-    return resolved
+def _resolve_installed_command(command: Sequence[str], path: Path, key: str) -> list[str]:
+    absolute_command = _resolve_command(command, path, key)
+    if shutil.which(absolute_command[0]) is None:
+        raise BadInput(f"{path}: {key}: no such program: {absolute_command[0]}. Install it, or correct the file.")
+    return absolute_command
 
 
 def _resolve_command(command: Sequence[str], path: Path, key: str) -> list[str]:
-    resolved = _with_absolute_paths(command, (path.parent, Path()))
-    if problem := _why_it_cannot_start(resolved, path.parent):
+    absolute_command = _with_absolute_paths(command, (path.parent, Path()))
+    if problem := _why_it_cannot_start(absolute_command, path.parent):
         raise BadInput(f"{path}: {key}: {problem}")
-    return resolved
+    return absolute_command
 
 
-def _why_it_cannot_start(command: Sequence[str], folder: Path) -> str:
-    """Return why a command cannot start and how to fix it, or "" if no problem is apparent."""
+def _why_it_cannot_start(command: Sequence[str], folder: Path) -> str | None:
+    """Return why a command cannot start and how to fix it, or None if no problem is apparent."""
     program = Path(command[0])
     if os.path.isfile(program):
         with program.open("rb") as file:
@@ -184,18 +211,21 @@ def _why_it_cannot_start(command: Sequence[str], folder: Path) -> str:
             return f"{program} cannot start by itself. Put {INTERPRETERS[program.suffix]} before it."
         if not os.access(program, os.X_OK):
             return f"{program} is not executable. Run `chmod +x` on it."
+
     script = _script_of(command)
+    if script is None or os.path.isfile(script):
+        return None
     suffix = Path(script).suffix
-    if script and not os.path.isfile(script) and program.name.startswith(INTERPRETERS[suffix]):
-        closest = nearest(script, [file.name for file in folder.glob(f"*{suffix}")])
-        hint = f" Did you mean {closest}?" if closest else ""
-        return f"no such file: {script}.{hint}"
-    return ""
+    if not program.name.startswith(INTERPRETERS[suffix]):
+        return None  # `python3 node.py` needs that file, but another program may mean something else by "node.py".
+    closest = nearest_name(script, [file.name for file in folder.glob(f"*{suffix}")])
+    hint = f" Did you mean {closest}?" if closest else ""
+    return f"no such file: {script}.{hint}"
 
 
-def _script_of(command: Sequence[str]) -> str:
-    """Return the script in a command such as `python3 node.py`, or "" if the first argument is not one."""
-    return command[1] if len(command) > 1 and Path(command[1]).suffix in INTERPRETERS else ""
+def _script_of(command: Sequence[str]) -> str | None:
+    """Return the script in a command such as `python3 node.py`, or None if the first argument is not one."""
+    return command[1] if len(command) > 1 and Path(command[1]).suffix in INTERPRETERS else None
 
 
 def _with_absolute_paths(command: Sequence[str], folders: Sequence[Path]) -> list[str]:
@@ -203,9 +233,9 @@ def _with_absolute_paths(command: Sequence[str], folders: Sequence[Path]) -> lis
 
     A program name without a slash is left for the lookup in PATH, as in a shell.
     """
-    resolved = list(command)
+    absolute_command = list(command)
     for number, word in enumerate(command):
         if number > 0 or "/" in word:
             files = [folder / word for folder in folders if os.path.isfile(folder / word)]
-            resolved[number] = str(files[0].absolute()) if files else word
-    return resolved
+            absolute_command[number] = str(files[0].absolute()) if files else word
+    return absolute_command

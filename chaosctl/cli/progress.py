@@ -1,4 +1,8 @@
-"""Progress on stderr and clean interruption, for commands that take long."""
+"""Progress on stderr and clean interruption, for commands that take long.
+
+On a terminal, progress is one line that is redrawn in place. In a log, such as that of a CI job, it is a line every
+half minute. Standard output stays free for the result.
+"""
 
 import shutil
 import signal
@@ -16,12 +20,16 @@ LOG_INTERVAL_S = 30.0
 """Without a terminal, the current step is printed after this much work."""
 
 
+ERASE_LINE = "\r\x1b[K"
+"""Moves the cursor to the start of the line, and clears that line."""
+
+
 class ProgressLine:
     """A status line on stderr that is redrawn in place and erased on exit. It is silent without a terminal."""
 
     def __init__(self) -> None:
-        self._is_shown = sys.stderr.isatty()
-        self._shown_at = 0.0
+        self._is_terminal = sys.stderr.isatty()
+        self._drawn_at_s = 0.0
 
     def __enter__(self) -> "ProgressLine":
         return self
@@ -31,12 +39,13 @@ class ProgressLine:
 
     def show(self, text: str) -> None:
         """Replace the line, unless it was redrawn less than MIN_REDRAW_INTERVAL_S ago."""
-        if self._is_shown and time.monotonic() - self._shown_at >= MIN_REDRAW_INTERVAL_S:
-            self._shown_at = time.monotonic()
+        if self._is_terminal and time.monotonic() - self._drawn_at_s >= MIN_REDRAW_INTERVAL_S:
+            self._drawn_at_s = time.monotonic()
             self.draw(text)
 
     def draw(self, text: str) -> None:
         """Replace the line now."""
+        # A text that wraps could not be erased, because ERASE_LINE clears only one row.
         self._write(text[: shutil.get_terminal_size().columns - 1])
 
     def say(self, text: str) -> None:
@@ -45,12 +54,12 @@ class ProgressLine:
         print(text, file=sys.stderr, flush=True)
 
     def _write(self, text: str) -> None:
-        if self._is_shown:
-            print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
+        if self._is_terminal:
+            print(f"{ERASE_LINE}{text}", end="", file=sys.stderr, flush=True)
 
 
 @contextmanager
-def showing_steps() -> Iterator[None]:
+def showing_progress() -> Iterator[None]:
     """Show the steps of simulating, checking and reporting a run. Each step erases its line when it ends."""
     with progress.reported_to(ProgressLine().draw if sys.stderr.isatty() else _StepLog().show):
         yield
@@ -61,9 +70,10 @@ class _StepLog:
 
     def __init__(self) -> None:
         self._step_started_at: float | None = None
-        self._unreported_s = 0.0
+        self._unreported_s = 0.0  # Time spent in steps since the last printed line.
 
     def show(self, text: str) -> None:
+        """Note that a step has begun, or with an empty text that it has ended. Only the time within steps counts."""
         now = time.monotonic()
         if self._step_started_at is not None:
             self._unreported_s += now - self._step_started_at
@@ -76,9 +86,11 @@ class _StepLog:
 @contextmanager
 def interruptible() -> Iterator[None]:
     """Turn SIGINT and SIGTERM into KeyboardInterrupt, so that a search can stop and report its partial results."""
-    previous = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
+    previous_handlers = {}
+    for number in (signal.SIGINT, signal.SIGTERM):
+        previous_handlers[number] = signal.signal(number, signal.default_int_handler)
     try:
         yield
     finally:
-        for number, handler in previous.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)

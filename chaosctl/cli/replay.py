@@ -5,10 +5,10 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.cli.options import Recorded
+from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.errors import ExitCode
-from chaosctl.history.folder import find_runs
+from chaosctl.history.run_lookup import find_runs
 from chaosctl.search.replay import Replay
 from chaosctl.search.replay import replay as replay_run
 from chaosctl.text import printable
@@ -18,7 +18,7 @@ def replay(
     run: Annotated[str, typer.Argument()],
     *,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
-    results: Recorded = Path("results"),
+    results: RecordedResults = Path("results"),
 ) -> None:
     """Repeat a recorded simulation and compare the results.
 
@@ -29,8 +29,8 @@ def replay(
     folder = find_runs([run], results)[0]
     outcome = replay_run(folder)
     if as_json:
-        first = vars(outcome.divergence) if outcome.divergence else None
-        print_json({"folder": str(folder), "same": first is None, "first": first, "reasons": outcome.reasons})
+        divergence = vars(outcome.divergence) if outcome.divergence else None
+        print_json({"folder": str(folder), "same": divergence is None, "first": divergence, "reasons": outcome.reasons})
     else:
         typer.echo(_render(folder, outcome))
     raise typer.Exit(ExitCode.REGRESSED if outcome.divergence else ExitCode.PASSED)
@@ -42,7 +42,7 @@ def _render(folder: Path, outcome: Replay) -> str:
     if divergence is None:
         return f"{signs['pass']} PASS  {printable(str(folder))}: the same result, byte for byte"
     location = f"{divergence.file}, line {divergence.line}"
-    width = terminal_width() - 12
+    width = terminal_width() - len("  recorded  ")
     return "\n".join(
         [
             f"{signs['fail']} FAIL  {printable(str(folder))}: differs first in {location}",

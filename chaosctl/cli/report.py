@@ -1,4 +1,8 @@
-"""`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, HTML or JUnit XML."""
+"""`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, HTML or JUnit XML.
+
+It can also print a transcript of all messages, show two runs side by side, or save a *baseline*: results with which
+later runs are compared. Other commands call `print_run` to show the run that they have just recorded.
+"""
 
 import time
 from collections.abc import Callable
@@ -9,12 +13,15 @@ import msgspec
 import typer
 
 from chaosctl import progress
-from chaosctl.cli.options import Recorded, seconds_of
+from chaosctl.cli.options import RecordedResults, parse_seconds
 from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width
-from chaosctl.cli.progress import showing_steps
+from chaosctl.cli.progress import showing_progress
 from chaosctl.errors import BadInput
-from chaosctl.history.exploration import Exploration, read_exploration
-from chaosctl.history.folder import HTML, JUNIT, StoredRun, create, find_runs, last_command, read_run, write_text
+from chaosctl.history.exploration import ApplicationExploration, read_exploration
+from chaosctl.history.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
+from chaosctl.history.run_lookup import find_runs, read_last_command
+from chaosctl.history.stored_run import StoredRun, read_run
+from chaosctl.units import NS_PER_S
 
 
 def report(
@@ -37,7 +44,7 @@ def report(
     end: Annotated[
         str | None, typer.Option("--to", metavar="TIME", help="End the transcript before this time.")
     ] = None,
-    results: Recorded = Path("results"),
+    results: RecordedResults = Path("results"),
 ) -> None:
     """Show a run: what happened, metrics and evidence.
 
@@ -49,34 +56,38 @@ def report(
     as_files = as_html or as_junit
     if [as_json, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
         raise BadInput("choose one of --json, --markdown, --transcript, --save-baseline, or files (--html, --junit).")
-    if save_baseline and not runs:
-        raise BadInput("--save-baseline: name at least one experiment.")
+
     if save_baseline:
+        if not runs:
+            raise BadInput("--save-baseline: name at least one experiment.")
         from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
 
-        save_baselines(runs or [])
+        save_baselines(runs)
         return
     if as_files and not runs:
         _write_last_command(results, as_html=as_html, as_junit=as_junit)
         return
+
     folders = find_runs(runs or [], results)
     if as_files:
-        write_files(folders, as_html=as_html, as_junit=as_junit)
+        _write_reports(folders, as_html=as_html, as_junit=as_junit)
     elif as_transcript:
-        print_transcripts(folders, start, end)
+        _print_transcripts(folders, start, end)
     elif len(folders) == 2 and not as_json and not as_markdown:
-        print_pair(folders)
+        _print_side_by_side(folders)
     else:
         for folder in folders:
             print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
 
 
-@showing_steps()
+@showing_progress()
 def print_run(
     folder: Path, *, as_json: bool = False, as_markdown: bool = False, quiet: bool = False, show_all: bool = False
 ) -> None:
     """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
     run = read_run(folder)
+    # `chaosctl explore` leaves its findings in the folder of an application's run. They replace the usual report,
+    # except with --markdown or --all.
     exploration = None if as_markdown or show_all else read_exploration(folder)
     if exploration:
         _print_exploration(exploration, folder, as_json=as_json)
@@ -92,17 +103,17 @@ def print_run(
         _print_text(run, quiet=quiet, show_all=show_all)
 
 
-@showing_steps()
-def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
+@showing_progress()
+def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
     """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
     from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 
     renderers: dict[str, Callable[[StoredRun], str]] = {}
     if as_html:
-        renderers[HTML] = page.render
+        renderers[HTML_REPORT_FILE] = page.render
     if as_junit:
-        renderers[JUNIT] = junit.render
+        renderers[JUNIT_FILE] = junit.render
 
     for folder in folders:
         run = read_run(folder)
@@ -112,25 +123,25 @@ def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
             typer.echo(str(folder / name))
 
 
-def print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
+def _print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
     """Print what happened in each run, step by step, on stdout; `start` and `end` are run times such as 1500ms."""
     from chaosctl.reports.transcript import transcript  # noqa: PLC0415 - slow to import.
 
-    start_ns = None if start is None else round(seconds_of("--from", start) * 1e9)
-    end_ns = None if end is None else round(seconds_of("--to", end) * 1e9)
+    start_ns = None if start is None else round(parse_seconds("--from", start) * NS_PER_S)
+    end_ns = None if end is None else round(parse_seconds("--to", end) * NS_PER_S)
     for folder in folders:
         for line in transcript(read_run(folder), start_ns, end_ns):
             typer.echo(line)
 
 
-def print_pair(folders: list[Path]) -> None:
+def _print_side_by_side(folders: list[Path]) -> None:
     """Print two runs side by side."""
     from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
 
     terminal.side_by_side([read_run(folder) for folder in folders], terminal.standard_console())
 
 
-def _print_exploration(exploration: Exploration, folder: Path, *, as_json: bool) -> None:
+def _print_exploration(exploration: ApplicationExploration, folder: Path, *, as_json: bool) -> None:
     from chaosctl.reports import findings_text  # noqa: PLC0415 - slow to import.
 
     if as_json:
@@ -140,7 +151,11 @@ def _print_exploration(exploration: Exploration, folder: Path, *, as_json: bool)
 
 
 def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
-    """Print a run for the terminal. A regression comes first, and replaces the report of an otherwise good run."""
+    """Print a run for the terminal, together with its comparison with the baseline, if it has one.
+
+    If the run is worse than the baseline, the comparison comes first. If that is the run's only problem, we leave out
+    the report, unless `show_all` is set. If the run is not worse, the comparison comes last.
+    """
     from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
 
     if run.baseline is not None and run.is_worse:
@@ -151,7 +166,7 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
     if quiet:
         terminal.render_headline(run, console)
     else:
-        terminal.render(run, console, is_whole=show_all)
+        terminal.render(run, console, show_all=show_all)
     if run.baseline is not None and not run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
 
@@ -160,11 +175,12 @@ def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None
     """Write the reports of all runs of the last command. Experiments that gave no run are errors in JUnit."""
     from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
 
-    command = last_command(results)
-    write_files(command.folders(results), as_html=as_html, as_junit=as_junit)
+    command = read_last_command(results)
+    _write_reports(command.folders(results), as_html=as_html, as_junit=as_junit)
     if command.errors and as_junit:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        file = create(results, "not-run", 0, now) / JUNIT
+        # These experiments have no run folder, so their errors get one of their own.
+        file = create_run_folder(results, "not-run", 0, now) / JUNIT_FILE
         write_text(file, junit.render_errors(command.errors))
         typer.echo(str(file))
     elif command.errors:

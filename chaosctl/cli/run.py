@@ -1,4 +1,8 @@
-"""`chaosctl run`: run experiments, record and print their results, and exit with the worst verdict."""
+"""`chaosctl run`: run experiments, record and print their results, and exit with the worst verdict.
+
+All files are validated before the first one runs. After that, an error in one experiment does not stop the others,
+but Ctrl-C does. With --baseline, each experiment is also compared with its saved results: see `baselines.py`.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -11,12 +15,13 @@ from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import exit_code_of, print_comparison, stdout_symbols
 from chaosctl.cli.plans import load_plans, recorded_command, run_one
-from chaosctl.cli.progress import showing_steps
+from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import BASELINE, read_run, write_json
+from chaosctl.history.folder import BASELINE_FILE, write_json
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports import screen, terminal
 from chaosctl.runner.plan import Plan
 
@@ -54,11 +59,11 @@ def run(
     Example: chaosctl run raft-election/leader-crash
     """
     has_summary = len(experiments) > 1 and not (as_json or quiet)
-    output = _Output(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
+    printer = _RunPrinter(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
     with recorded_command(results, " ".join(experiments)) as command:
         plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
         if slowdown is not None:
-            _check_slowdown(plans, simulate=simulate)
+            _require_slowdown_possible(plans, simulate=simulate)
         # Read the baselines now, so that a missing one is reported before anything runs.
         baselines = _read_baselines(experiments, overrides or []) if baseline else {}
 
@@ -71,7 +76,7 @@ def run(
                 typer.echo(str(error), err=True)
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
-                output.outcomes.append(screen.Outcome.without_run(name, "see the error above"))
+                printer.summaries.append(screen.ExperimentSummary.without_run(name, "see the error above"))
                 continue
             command.add(result.folder)
             codes.append(result.exit_code)
@@ -79,33 +84,34 @@ def run(
             comparison = None
             if baseline and not result.interrupted:
                 comparison = baselines[name].compare(results)
-                write_json(result.folder / BASELINE, comparison)
+                write_json(result.folder / BASELINE_FILE, comparison)
                 codes.append(exit_code_of(comparison))
-            output.show(name, result.folder, comparison)
+            printer.show(name, result.folder, comparison)
             if result.interrupted:
                 break
-    output.summarize(experiments)
+    printer.summarize(experiments)
     raise typer.Exit(ExitCode.worst(codes))
 
 
 @dataclass(frozen=True)
-class _Output:
+class _RunPrinter:
     """Shows each finished run as the options ask, and then a summary of several."""
 
     as_json: bool
     quiet: bool
     has_summary: bool
     show_all: bool
-    outcomes: list[screen.Outcome] = field(default_factory=list)
+    summaries: list[screen.ExperimentSummary] = field(default_factory=list)
+    """One per experiment that has ended, in order. Only used if `has_summary` is set."""
 
-    @showing_steps()
+    @showing_progress()
     def show(self, name: str, folder: Path, comparison: BaselineComparison | None) -> None:
         if self.as_json or self.quiet or self.show_all:
             print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
         else:
             screen.render(read_run(folder), terminal.standard_console())
         if self.has_summary:
-            self.outcomes.append(screen.Outcome.of(read_run(folder), stdout_symbols()))
+            self.summaries.append(screen.ExperimentSummary.of(read_run(folder), stdout_symbols()))
             typer.echo()
         if comparison is not None and self.as_json:  # The text report already includes it.
             print_comparison(comparison, as_json=True)
@@ -113,9 +119,12 @@ class _Output:
             _report_to_github(folder, name)
 
     def summarize(self, names: Sequence[str]) -> None:
-        if self.has_summary:
-            skipped = [screen.Outcome.without_run(name, "not started") for name in names[len(self.outcomes) :]]
-            screen.render_summary([*self.outcomes, *skipped], terminal.standard_console())
+        """Print one line per experiment, including those that an interruption kept from starting."""
+        if not self.has_summary:
+            return
+        skipped_names = names[len(self.summaries) :]
+        skipped = [screen.ExperimentSummary.without_run(name, "not started") for name in skipped_names]
+        screen.render_summary([*self.summaries, *skipped], terminal.standard_console())
 
 
 def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:
@@ -124,13 +133,13 @@ def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str,
     return {saved.name: saved for saved in read_baselines(names, overrides)}
 
 
-def _check_slowdown(plans: list[Plan], *, simulate: bool) -> None:
+def _require_slowdown_possible(plans: list[Plan], *, simulate: bool) -> None:
     """Raise BadInput if --slowdown cannot be applied to all plans."""
     if simulate:
         raise BadInput("--slowdown: has no effect with --simulate. Remove one of the two options.")
-    unsupported = [plan.experiment.name for plan in plans if not plan.can_run_slower]
-    if unsupported:
-        names = ", ".join(unsupported)
+    real_time_experiments = [plan.experiment.name for plan in plans if not plan.can_run_slower]
+    if real_time_experiments:
+        names = ", ".join(real_time_experiments)
         raise BadInput(f"--slowdown: {names} uses your own program or a real server. chaosctl cannot slow it down.")
 
 
@@ -139,6 +148,6 @@ def _report_to_github(folder: Path, name: str) -> None:
     from chaosctl.reports import github, markdown  # noqa: PLC0415 - slow to import.
 
     run = read_run(folder)
-    file = find(name)
-    annotations = github.annotations(run, file_for_github(file), file.read_text(encoding="utf-8"))
+    file = find_experiment(name)
+    annotations = github.run_annotations(run, file_for_github(file), file.read_text(encoding="utf-8"))
     report_to_github(annotations, markdown.render(run))

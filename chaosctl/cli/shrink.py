@@ -1,4 +1,7 @@
-"""`chaosctl shrink`: reduce a failing run to the smallest experiment that still fails."""
+"""`chaosctl shrink`: reduce a failing run to the smallest experiment that still fails.
+
+This module finds the experiment and the seed that the user means, and prints the result. `search/shrink.py` searches.
+"""
 
 from pathlib import Path
 from typing import Annotated
@@ -6,19 +9,21 @@ from typing import Annotated
 import typer
 
 from chaosctl.catalogue import catalogue
-from chaosctl.cli.options import Results, seconds_of
+from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.output import print_json
 from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, ExitCode
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.folder import EXPERIMENT, RUN, find_runs, read_run
+from chaosctl.history.folder import EXPERIMENT_FILE, RUN_FILE
+from chaosctl.history.run_lookup import find_runs
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports import shrink_text
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.shrink import Budget, as_document, write_file
-from chaosctl.search.shrink import shrink as shrink_all
+from chaosctl.search.shrink import shrink as shrink_experiment
 from chaosctl.text import shell_argument
 
 
@@ -42,10 +47,11 @@ def shrink(
     Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
     """
     experiment, recorded_seed = _experiment_and_seed(run, results)
-    budget = Budget(tries, seconds_of("--time", seconds))
+    budget = Budget(runs=tries, seconds=parse_seconds("--time", seconds))
+    failing_seed = seed if seed is not None else recorded_seed
     with interruptible(), ProgressLine() as line:
-        failing_seed = seed if seed is not None else recorded_seed
-        result = shrink_all(experiment, failing_seed, budget, lambda state: line.show(state.progress))
+        result = shrink_experiment(experiment, failing_seed, budget, lambda state: line.show(state.progress))
+
     document = as_document(result, write_file(result, results))
     if as_json:
         print_json(document)
@@ -57,20 +63,21 @@ def shrink(
 def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
     """Resolve `name` as an experiment, or else as a recorded run. Raises BadInput if it is neither."""
     try:
-        path = find(name)
+        path = find_experiment(name)
         experiment = load_file(path, catalogue())
-        if experiment.system.is_yours:
+        if experiment.system.is_external:  # Planning locates the user's programs, and makes their paths absolute.
             experiment = plan_of(experiment, path, seed=0, simulate=False).experiment
-    except BadInput as no_experiment:
-        if Path(name).is_file():
+    except BadInput as experiment_error:
+        if Path(name).is_file():  # The user means this file, so its errors are the answer.
             raise
         try:
             folder = find_runs([name], results)[0]
-        except BadInput as no_run:
-            raise BadInput([*no_experiment.diagnostics, *no_run.diagnostics]) from None
+        except BadInput as run_error:
+            raise BadInput([*experiment_error.diagnostics, *run_error.diagnostics]) from None
         return _read_run_folder(folder)
-    if path.name == EXPERIMENT and path.with_name(RUN).is_file():  # The copy in a run folder.
-        return experiment, int(read_run(path.parent).about["seed"])
+    if path.name == EXPERIMENT_FILE and path.with_name(RUN_FILE).is_file():
+        # The user has named the copy of the experiment in a run folder, so the seed of that run is the one that failed.
+        return experiment, int(read_run(path.parent).metadata["seed"])
     return experiment, experiment.seed or 0
 
 
@@ -81,7 +88,7 @@ def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
     """
     run = read_run(folder)
     experiment = recorded_experiment(run)
-    if experiment.system.is_yours:
-        advice = f"If you trust them, name the file: chaosctl shrink {shell_argument(folder / EXPERIMENT)}"
+    if experiment.system.is_external:
+        advice = f"If you trust them, name the file: chaosctl shrink {shell_argument(folder / EXPERIMENT_FILE)}"
         raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
-    return experiment, int(run.about["seed"])
+    return experiment, int(run.metadata["seed"])

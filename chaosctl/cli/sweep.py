@@ -1,4 +1,9 @@
-"""`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics."""
+"""`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics.
+
+This module handles the options and the output, and `search/sweep.py` runs the seeds. With --baseline, the comparisons
+with saved results come before the first sweep. With --check-determinism, there is no sweep: each seed runs twice
+instead, and the two runs must be the same.
+"""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -8,24 +13,23 @@ import typer
 
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
-from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
+from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
 from chaosctl.cli.output import exit_code_of, print_comparison, print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import ExitCode
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import below, safe_name
+from chaosctl.history.folder import safe_join, safe_name
 from chaosctl.reports import github, markdown, sweep_text
 from chaosctl.reports.sweep_text import progress_line
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.determinism import check_determinism as run_twice
-from chaosctl.search.pool import cores
-from chaosctl.search.sweep import Search, Sweep, as_document, keep_failures, keep_worst, trials
-from chaosctl.search.sweep import Workers as WorkerPool
+from chaosctl.search.pool import JobRunner, core_count
+from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
+from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
-from chaosctl.search.trial import RealRuns, run_trial
 
 DEFAULT_SIMULATED_SEEDS = 100
 DEFAULT_REAL_SEEDS = 10
@@ -37,7 +41,7 @@ def sweep(
     seeds: Annotated[
         int | None, typer.Option(min=1, metavar="NUMBER", help="Default: 100, 10 on real systems, no limit with --time")
     ] = None,
-    first: Annotated[int, typer.Option("--from", min=0, metavar="SEED", help="First seed. Default: 0")] = 0,
+    first_seed: Annotated[int, typer.Option("--from", min=0, metavar="SEED", help="First seed. Default: 0")] = 0,
     seconds: Annotated[
         str | None, typer.Option("--time", metavar="TIME", help="Stop after this time, for example 60s.")
     ] = None,
@@ -64,62 +68,81 @@ def sweep(
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """
     must_simulate = check_determinism or dask is not None or baseline  # These rely on reproducible runs.
-    plans = load_plans(experiments, seed=first, overrides=overrides or [], simulate=True if must_simulate else None)
+    plans = load_plans(
+        experiments, seed=first_seed, overrides=overrides or [], simulate=True if must_simulate else None
+    )
     baselines = read_baselines(experiments, overrides or []) if baseline else []
-    limit_s = None if seconds is None else seconds_of("--time", seconds)
-    worker_count = workers or cores()
+    limit_s = None if seconds is None else parse_seconds("--time", seconds)
+    worker_count = workers or core_count()
 
     comparisons = [saved.compare(results) for saved in baselines]
-    deferred = _report_regressions(comparisons, as_json=as_json)
+    # A sweep can take long, so a reader sees regressions at once. All other comparisons are printed after the sweeps.
+    deferred_comparisons = [comparison for comparison in comparisons if as_json or not comparison.worse]
+    _report_regressions(comparisons, as_json=as_json)
     codes = [exit_code_of(comparison) for comparison in comparisons]
 
     for plan in plans:
-        is_real = plan.experiment.system.is_yours
-        seed_count = seeds
-        if seeds is None and limit_s is None:
-            seed_count = DEFAULT_REAL_SEEDS if is_real else DEFAULT_SIMULATED_SEEDS
-        search = Search(first, seed_count, limit_s, until_fail, swarm)
+        is_external = plan.experiment.system.is_external
+        seed_count = _seed_count(seeds, limit_s, is_external=is_external)
+        options = SweepOptions(
+            first_seed=first_seed, count=seed_count, seconds=limit_s, until_fail=until_fail, swarm=swarm
+        )
 
         if check_determinism:
-            codes.append(_check_determinism(plan.experiment, search, worker_count, as_json=as_json))
+            code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
         else:
-            pool = RealRuns(results) if is_real else simulation_pool(run_trial, dask, worker_count)
-            codes.append(_sweep_experiment(plan.experiment, search, results, pool, as_json=as_json, as_html=as_html))
-        if codes[-1] is ExitCode.INTERRUPTED:
+            pool = ProcessRunner(results) if is_external else simulation_pool(run_seed, dask, worker_count)
+            code = _sweep_experiment(plan.experiment, options, results, pool, as_json=as_json, as_html=as_html)
+        codes.append(code)
+        if code is ExitCode.INTERRUPTED:
             raise typer.Exit(ExitCode.worst(codes))
-    for comparison in deferred:
+
+    for comparison in deferred_comparisons:
         print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
 
 
-def _report_regressions(comparisons: list[BaselineComparison], *, as_json: bool) -> list[BaselineComparison]:
-    """Report regressions before the sweep starts, and return the comparisons to print after it."""
-    deferred = []
+def _seed_count(requested: int | None, limit_s: float | None, *, is_external: bool) -> int | None:
+    """Return how many seeds to run, or None for as many as fit into the time limit."""
+    if requested is not None or limit_s is not None:
+        return requested
+    return DEFAULT_REAL_SEEDS if is_external else DEFAULT_SIMULATED_SEEDS
+
+
+def _report_regressions(comparisons: list[BaselineComparison], *, as_json: bool) -> None:
+    """Show the comparisons that are worse than their baseline: as text, and in a GitHub workflow as annotations."""
     for comparison in comparisons:
-        if comparison.worse and not as_json:
+        if not comparison.worse:
+            continue
+        if not as_json:
             print_comparison(comparison)
             typer.echo()
-        else:
-            deferred.append(comparison)
-        if comparison.worse and in_github():
-            annotation = github.worse_than_baseline(comparison, file_for_github(find(comparison.file)))
+        if in_github():
+            annotation = github.baseline_annotation(comparison, file_for_github(find_experiment(comparison.file)))
             report_to_github([annotation], markdown.render_baseline(comparison))
-    return deferred
 
 
 def _sweep_experiment(
-    experiment: Experiment, search: Search, results: Path, pool: WorkerPool, *, as_json: bool, as_html: bool
+    experiment: Experiment,
+    options: SweepOptions,
+    results: Path,
+    pool: JobRunner[SeedJob, SeedResult],
+    *,
+    as_json: bool,
+    as_html: bool,
 ) -> ExitCode:
     """Sweep one experiment, record its failed runs, and print the summary."""
     with interruptible(), ProgressLine() as line:
-        result = run_sweep(experiment, search, pool, results, lambda result: line.show(_progress_text(result)))
+        result = run_sweep(experiment, options, pool, results, lambda state: line.show(_progress_text(state)))
     folders = keep_failures(result, results)
     document = as_document(result, folders)
-    _print(document, sweep_text.render, as_json=as_json)
+    _print_document(document, sweep_text.render, as_json=as_json)
     if as_html:
-        from chaosctl.reports.html.searches import sweep_page, write_run_page  # noqa: PLC0415 - slow to import.
+        from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
+        from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.
 
-        folder = below(results, safe_name(experiment.name), "sweep")
+        folder = safe_join(results, safe_name(experiment.name), "sweep")
+        # The page links to the failed runs. If none has failed, it links to the worst one.
         if not folders and (worst := keep_worst(result, results)):
             folders = {"worst run": worst}
         runs = {name: write_run_page(run, folder) for name, run in folders.items()}
@@ -127,37 +150,37 @@ def _sweep_experiment(
     return result.exit_code
 
 
-def _check_determinism(experiment: Experiment, search: Search, workers: int, *, as_json: bool) -> ExitCode:
+def _check_determinism(experiment: Experiment, options: SweepOptions, workers: int, *, as_json: bool) -> ExitCode:
     """Run each seed twice, and print the seeds whose runs differ."""
-    seeds = 0
+    seed_count = 0
     differences = []
-    for _, difference in run_twice(trials(experiment, search), workers):
-        seeds += 1
+    for _, difference in run_twice(seed_jobs(experiment, options), workers):
+        seed_count += 1
         if difference is not None:
             differences.append(vars(difference))
-            if search.until_fail:
+            if options.until_fail:
                 break
     document = {
         "experiment": experiment.name,
-        "seeds": seeds,
+        "seeds": seed_count,
         "differ": sorted(differences, key=lambda row: row["seed"]),
     }
-    _print(document, sweep_text.determinism, as_json=as_json)
-    if not seeds:
+    _print_document(document, sweep_text.render_determinism, as_json=as_json)
+    if seed_count == 0:  # Nothing was compared.
         return ExitCode.UNKNOWN
     return ExitCode.REGRESSED if differences else ExitCode.PASSED
 
 
-def _print(document: Mapping[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
+def _print_document(document: Mapping[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
     if as_json:
         print_json(document)
     else:
-        width = terminal_width()
-        typer.echo(render(document, stdout_symbols(), width) + "\n")
+        typer.echo(render(document, stdout_symbols(), terminal_width()) + "\n")
 
 
 def _progress_text(state: Sweep) -> str:
-    counts = {"seeds": len(state.results), "failures": state.failed}
-    seeds_per_second = (len(state.results) - state.earlier) / state.wall_s
+    counts = {"seeds": len(state.results), "failures": state.failure_count}
+    # Seeds that an earlier, interrupted sweep had finished took none of this sweep's time.
+    seeds_per_second = (len(state.results) - state.resumed_count) / state.wall_s
     speedup = state.simulated_s / state.wall_s
     return progress_line(state.experiment.name, counts, seeds_per_second, speedup)

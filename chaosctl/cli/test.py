@@ -1,5 +1,6 @@
 """`chaosctl test`: test a node program with Maelstrom's command-line options instead of an experiment file.
 
+Maelstrom is Jepsen's workbench for small distributed systems, whose nodes exchange JSON messages on stdin and stdout.
 The options are translated to TOML (see experiment/maelstrom.py), which then runs like any other experiment.
 """
 
@@ -16,13 +17,14 @@ from chaosctl.cli.plans import plan_of, recorded_command, run_one
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ExitCode
 from chaosctl.experiment.load import load
-from chaosctl.experiment.maelstrom import Options, experiment_text, seconds
+from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text, parse_seconds
 from chaosctl.experiment.service_defaults import CAS_SHARE
-from chaosctl.history.folder import CommandRuns
+from chaosctl.history.run_lookup import CommandRuns
 
 
-def _option(metavar: str, text: str, *names: str, **more: Any) -> Any:
-    return typer.Option(*names, metavar=metavar, help=text, **more)
+def _option(metavar: str, help_text: str, *names: str, **settings: Any) -> Any:
+    """Return a `typer.Option`. This shorthand lets most of the many options below fit on one line."""
+    return typer.Option(*names, metavar=metavar, help=help_text, **settings)
 
 
 LogNet = Annotated[
@@ -98,31 +100,31 @@ def try_node(
         "writes_per_key": max_writes_per_key,
         "cas": CAS_SHARE if workload == "lin-kv" else None,
     }
-    text = experiment_text(
-        Options(
-            workload=workload,
-            command=[*_program(bin_), *(arguments or [])],
-            nodes=names,
-            time_limit=seconds("--time-limit", time_limit, "s"),
-            rate=rate,
-            latency=seconds("--latency", latency, "ms"),
-            distribution=latency_dist,
-            nemeses=_split_commas(nemesis),
-            interval=seconds("--nemesis-interval", nemesis_interval, "s") if nemesis_interval else None,
-            clients=_client_count(concurrency, len(names)),
-            availability=availability,
-            settle=seconds("--settle", settle, "s") if settle else None,
-            recovery_timeout=seconds("--recovery-timeout", recovery_timeout, "s") if recovery_timeout else None,
-            models=[word.strip() for word in consistency_models.split(",")],
-            workload_options={key: value for key, value in workload_options.items() if value is not None},
-            without=_split_commas(without),
-        )
+    options = MaelstromOptions(
+        workload=workload,
+        command=[*_program_words(bin_), *(arguments or [])],
+        nodes=names,
+        time_limit_s=parse_seconds("--time-limit", time_limit),
+        rate=rate,
+        latency_s=parse_seconds("--latency", latency, default_unit="ms"),
+        distribution=latency_dist,
+        nemeses=_split_commas(nemesis),
+        nemesis_interval_s=parse_seconds("--nemesis-interval", nemesis_interval) if nemesis_interval else None,
+        clients=_client_count(concurrency, len(names)),
+        availability=availability,
+        settle_s=parse_seconds("--settle", settle) if settle else None,
+        recovery_timeout_s=parse_seconds("--recovery-timeout", recovery_timeout) if recovery_timeout else None,
+        consistency_models=[word.strip() for word in consistency_models.split(",")],
+        workload_options={key: value for key, value in workload_options.items() if value is not None},
+        omitted_operations=_split_commas(without),
     )
+    text = experiment_text(options)
     if print_:
         typer.echo(text, nl=False)
         return
     if log_net:
         typer.echo("chaosctl always records messages. After the run, use: chaosctl report --transcript", err=True)
+
     with recorded_command(results, f"test-{workload}") as command:
         for repetition in range(test_count):
             run_seed = None if seed is None else seed + repetition
@@ -134,7 +136,8 @@ def try_node(
 def _run_once(
     text: str, results: Path, command: CommandRuns, *, seed: int | None, as_json: bool, verbose: bool
 ) -> ExitCode:
-    path = Path("chaosctl-test")
+    """Run the experiment on real processes, and print its report."""
+    path = Path("chaosctl-test")  # No such file exists. Errors show this name, and programs are looked for beside it.
     plan = plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
     result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
     command.add(result.folder)
@@ -142,11 +145,11 @@ def _run_once(
     return result.exit_code
 
 
-def _program(text: str) -> list[str]:
+def _program_words(text: str) -> list[str]:
     """Return the words of --bin: a file, or a program with its first arguments, such as "python3 node.py"."""
     if not Path(text).is_file():
         return shlex.split(text) or [text]
-    return [text if "/" in text else f"./{text}"]
+    return [text if "/" in text else f"./{text}"]  # A name without a slash would be looked up in PATH.
 
 
 def _node_names(count: int | None, names: str | None) -> list[str]:
@@ -164,8 +167,11 @@ def _split_commas(text: str) -> list[str]:
 
 
 def _client_count(concurrency: str, nodes: int) -> int:
-    if not (match := re.fullmatch(r"([1-9][0-9]{0,4})(n?)", concurrency)):
+    """Return the number of clients for --concurrency: "10" means ten, and "2n" means two per node."""
+    match = re.fullmatch(r"(?P<count>[1-9][0-9]{0,4})(?P<per_node>n?)", concurrency)
+    if match is None:
         raise BadInput(
             f"--concurrency: must be a number such as 10, or 2n for two clients per node, not {concurrency}."
         )
-    return int(match[1]) * (nodes if match[2] else 1)
+    count = int(match["count"])
+    return count * nodes if match["per_node"] else count

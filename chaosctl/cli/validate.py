@@ -11,7 +11,7 @@ from chaosctl.cli.options import Experiments, Overrides
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, ExitCode
 from chaosctl.experiment.drawing import draw_schedule, glyphs_for
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
@@ -32,7 +32,7 @@ def validate(
     code = ExitCode.PASSED
     for name in experiments:
         try:
-            _print_schedule(name, load_file(find(name), catalogue(), overrides or []), as_json=as_json)
+            _print_schedule(name, load_file(find_experiment(name), catalogue(), overrides or []), as_json=as_json)
         except BadInput as error:
             code = error.exit_code
             _print_errors(name, error, as_json=as_json)

@@ -1,11 +1,18 @@
 """Facts about an application in `[system.services]`: its ports, which service answers a query, and its default faults.
 
-Applications lose or repeat work between two steps, such as a commit and a publish. So the default faults break one
-link at a time while the others work. Then single messages get lost or come late, so that a server has done what its
-client believes to have failed. Crashes come last, because a restart also repairs a stuck program.
-
 Services are of three sorts. A *server* is a database or broker that chaosctl starts from its `kind`. A *program* is the
-user's own code. A *stub* is a program that stands in for an outside API, so only the calls to it get faults.
+user's own code. A *stub* is a program that stands in for an outside API, so only the calls to it get faults. A program
+with `once`, such as a migration, ends before the others start, so it has no address and gets no faults.
+
+Applications lose or repeat work between two steps, such as a commit and a publish. So the default faults disturb the
+links to one service at a time, while the other links work:
+
+1. All connections are reset. One step of a program fails while the other step succeeds.
+2. The link is *flaky*: it resets at some messages only. Then the answers come late. In both cases a server may have
+   done what its client believes to have failed.
+3. A partition separates the service from its callers.
+
+Crashes come after all of these, because a restart would repair a program that an earlier fault has left stuck.
 """
 
 from collections.abc import Collection, Iterator
@@ -15,21 +22,22 @@ from chaosctl.experiment.default_plan import (
     RESET_S,
     RESTART_S,
     DefaultPlan,
-    Step,
+    UnscheduledFault,
     delay_beyond,
-    fit_steps,
+    fit_to_duration,
 )
-from chaosctl.experiment.model import Query, Service, System
-from chaosctl.experiment.placeholders import WITH_PORT, placeholders
+from chaosctl.experiment.model import QueryTable, ServiceTable, SystemTable
+from chaosctl.experiment.placeholders import ADDRESS_WORDS, placeholders
 from chaosctl.experiment.values import TomlTable, duration_text
 
-WORKLOAD = "application"
+APPLICATION_WORKLOAD = "application"
 """The workload that sends an application's own operations."""
 
 DEFAULT_RATE = 10
 """Operations per second. Each causes many messages, and a single worker must keep up."""
 
 SERVER_PORTS = {"postgresql": 5432, "mariadb": 3306, "redis": 6379, "rabbitmq": 5672}
+"""The port number by which placeholders name each kind of server, as in `{db:5432}`."""
 
 SERVERS_BY_QUERY = {"sql": ("postgresql", "mariadb"), "redis": ("redis",), "queue": ("rabbitmq",)}
 """The kinds of servers that answer each kind of query. Other queries go to programs, whose `kind` is None."""
@@ -38,29 +46,35 @@ FLAKY_S = 5.0
 """How long a link stays flaky."""
 
 FLAKY_SHARE = 0.15
-"""A flaky link resets at this share of its messages. On a broken one, no transaction gets as far as its COMMIT."""
+"""A flaky link resets its connection at this share of its messages.
+
+If it did so at every message, each transaction would fail at its first statement, and no fault would ever hit a COMMIT.
+"""
 
 
-def ports_of(service: Service, system: System) -> tuple[int, ...]:
+def ports_of(service: ServiceTable, system: SystemTable) -> tuple[int, ...]:
     """Return the numbers of the ports at which other services can reach this one."""
     if service.kind:
         return (SERVER_PORTS[service.kind],) if service.kind in SERVER_PORTS else ()
     # A program declares a port by using it in a placeholder, such as {listen:8080}.
     ports = set()
     for placeholder in placeholders([service.model_dump(warnings=False), system.environment]):
-        if placeholder["port"] and placeholder["word"] in WITH_PORT:
+        if placeholder["port"] and placeholder["word"] in ADDRESS_WORDS:
             ports.add(int(placeholder["port"]))
     return tuple(sorted(ports))
 
 
-def address_fields(system: System) -> tuple[str, ...]:
+def address_fields(system: SystemTable) -> tuple[str, ...]:
     """Return the placeholders for the addresses of named services, such as "db:5432"."""
-    running = {name: service for name, service in system.services.items() if not service.once}
-    return tuple(f"{name}:{port}" for name, service in running.items() for port in ports_of(service, system))
+    fields = []
+    for name, service in system.services.items():
+        if not service.once:
+            fields += [f"{name}:{port}" for port in ports_of(service, system)]
+    return tuple(fields)
 
 
-def services_for(query: Query, system: System) -> list[str]:
-    """Return the services that can answer a query."""
+def services_for(query: QueryTable, system: SystemTable) -> list[str]:
+    """Return the services that can answer a query of `[expect]`. The query must have exactly one source, as `sql`."""
     (source,) = query.sources()
     kinds = SERVERS_BY_QUERY.get(source, (None,))
     names = []
@@ -78,12 +92,16 @@ def application_plan(
 ) -> DefaultPlan:
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
     left_out = {"crash": 'the file says promise = "no-durability"'} if "no-durability" in promises else {}
-    steps = [step for step in _steps(system, delay_beyond(timeout_s)) if step.keys["kind"] not in left_out]
-    return fit_steps(steps, left_out, duration_s)
+    faults = _default_faults(system, delay_beyond(timeout_s))
+    applicable_faults = [fault for fault in faults if fault.keys["kind"] not in left_out]
+    return fit_to_duration(applicable_faults, left_out, duration_s)
 
 
-def _steps(system: TomlTable, late_s: float) -> Iterator[Step]:
-    """Yield the faults in the order in which they run. `late_s` is a delay after which clients have timed out."""
+def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFault]:
+    """Yield the faults in the order in which they run. `delay_s` is a delay after which clients have timed out.
+
+    If `duration` is too short for all faults, those with the lowest `priority` numbers are kept.
+    """
     tables = system["services"].items()
     services = {name: table for name, table in tables if isinstance(table, dict) and not table.get("once")}
     stubs = [name for name, table in services.items() if table.get("stub")]
@@ -92,18 +110,29 @@ def _steps(system: TomlTable, late_s: float) -> Iterator[Step]:
 
     for callee in services:
         callers = [name for name in programs if name != callee and _knows_address(system, name, callee)]
-        if callers:
-            yield from _link_faults(callers, callee, late_s)
-            # A service in both groups keeps all its links, so a stub still reaches its database.
-            callee_side = [name for name in services if name not in callers]
-            caller_side = [name for name in services if name != callee]
-            groups = [callee_side, caller_side] if stubs else [[callee], ["rest"]]
-            yield Step(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, priority=5)
+        if not callers:
+            continue
+        yield from _link_faults(callers, callee, delay_s)
+
+        groups = _groups_without_links(list(services), callers, callee) if stubs else [[callee], ["rest"]]
+        yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, priority=5)
 
     for name in (*servers, *programs):
-        yield Step(f"crash-{name}", {"kind": "crash", "target": name}, RESTART_S, priority=2)
-    everything = [*servers, *programs] if stubs else "all"
-    yield Step("crash-all", {"kind": "crash", "target": everything}, RESTART_S, priority=0)
+        yield UnscheduledFault(f"crash-{name}", {"kind": "crash", "target": name}, RESTART_S, priority=2)
+    crash_all_target = [*servers, *programs] if stubs else "all"
+    yield UnscheduledFault("crash-all", {"kind": "crash", "target": crash_all_target}, RESTART_S, priority=0)
+
+
+def _groups_without_links(services: list[str], callers: list[str], callee: str) -> list[list[str]]:
+    """Return the groups of a partition that cuts only the links between `callers` and `callee`.
+
+    To isolate the callee from everybody would also cut off a stub that uses it, and stubs must not get faults. A
+    service that is in both groups keeps all its links. So if `api` and a stub both use `db`, the groups are
+    [db, stub] and [api, stub].
+    """
+    callee_side = [name for name in services if name not in callers]
+    caller_side = [name for name in services if name != callee]
+    return [callee_side, caller_side]
 
 
 def _knows_address(system: TomlTable, caller: str, callee: str) -> bool:
@@ -112,15 +141,16 @@ def _knows_address(system: TomlTable, caller: str, callee: str) -> bool:
     return any(match["word"] == callee for match in placeholders(templates))
 
 
-def _link_faults(callers: list[str], callee: str, late_s: float) -> Iterator[Step]:
+def _link_faults(callers: list[str], callee: str, delay_s: float) -> Iterator[UnscheduledFault]:
     """Yield the faults on the links between a service and the programs that use it."""
     for caller in callers:
         reset = {"kind": "reset", "from": caller, "to": callee}
-        yield Step(f"reset-{caller}-to-{callee}", reset, 2 * RESET_S, priority=3)
+        yield UnscheduledFault(f"reset-{caller}-to-{callee}", reset, 2 * RESET_S, priority=3)
+
     requests = {"from": callers, "to": callee}
     answers = {"from": callee, "to": callers}
     flaky = {"kind": "reset", "probability": FLAKY_SHARE}
-    delay = {"kind": "delay", "amount": duration_text(late_s)}
-    yield Step(f"flaky-to-{callee}", flaky | requests, FLAKY_S, priority=1)
-    yield Step(f"flaky-from-{callee}", flaky | answers, FLAKY_S, priority=1)
-    yield Step(f"delay-from-{callee}", delay | answers, late_s, priority=4)
+    delay = {"kind": "delay", "amount": duration_text(delay_s)}
+    yield UnscheduledFault(f"flaky-to-{callee}", flaky | requests, FLAKY_S, priority=1)
+    yield UnscheduledFault(f"flaky-from-{callee}", flaky | answers, FLAKY_S, priority=1)
+    yield UnscheduledFault(f"delay-from-{callee}", delay | answers, delay_s, priority=4)

@@ -1,12 +1,18 @@
-"""The interface through which the loader looks up names without importing the packages that define them."""
+"""The interface through which the loader looks up names without importing the packages that define them.
+
+Validating `kind = "crash"` needs the class of that fault, but `faults` imports this package and not the other way
+round. So the caller of `load` passes in a `Catalogue`. Each plural field lists the valid names, and the function beside
+it loads one of them. That keeps `chaosctl validate` quick: it imports only what a file uses.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from chaosctl.experiment.metric_needs import MetricNeed
 from chaosctl.experiment.model import FaultTable
 from chaosctl.node.pattern import Pattern
-from chaosctl.registry import OwnCode
+from chaosctl.user_code import UserCode
 
 SystemClass = type[Any]
 """A subclass of `systems.system.System`. That package is above this one, so the class cannot be imported here."""
@@ -23,6 +29,7 @@ class Catalogue:
     system: Callable[[str], SystemClass]
     """Loads a `System` subclass by its name, or from the path of a Python file."""
     patterns: tuple[str, ...]
+    """The protocols that chaosctl runs itself, such as "raft". `systems` are real servers, such as "etcd"."""
     pattern: Callable[[str], Pattern]
     faults: tuple[str, ...]
     fault: Callable[[str], type[FaultTable]]
@@ -33,14 +40,16 @@ class Catalogue:
     """Returns the names of a workload's operations, such as "read"."""
     checks: tuple[str, ...]
     check: Callable[[str], object]
+    """Loads a check. The loader calls it only to find the errors in a user's file, and ignores the result."""
     metrics: Callable[[], Mapping[str, tuple[str, ...]]]
-    """Returns the dimensions of each metric, such as "phase", "side" and "f"."""
+    """Returns for each metric the keys by which a threshold can narrow it down, such as "phase" and "side"."""
     metric_unit: Callable[[str], str]
-    metric_needs: Callable[[str], tuple[str, ...]]
-    """Returns the preconditions of a metric, in the notation of measurable.py."""
+    """Returns the unit of a metric, such as "ms" or "share"."""
+    metric_needs: Callable[[str], tuple[MetricNeed, ...]]
+    """Returns what an experiment must have to show a metric."""
     metric_types: Callable[[str], tuple[str, ...]]
     """Returns the values that the `type` of a threshold may have for a metric."""
     workload_sends: Callable[[str, Mapping[str, Any], str], bool]
     """Given a workload, its options and an operation, returns whether clients send that operation."""
-    activate: Callable[[OwnCode], None] = OwnCode.activate
+    activate: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""

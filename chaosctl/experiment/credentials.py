@@ -1,6 +1,7 @@
 """Finds the secrets in an experiment file: `${NAME}` references, and literal passwords and tokens.
 
-Literal secrets are moved to environment variables during loading, so a loaded experiment never contains one.
+Every run folder gets a copy of the experiment, and run folders are shared. So loading moves each literal secret to an
+environment variable and leaves a reference to it: "postgresql://shop:hunter2@db" becomes "postgresql://shop:${...}@db".
 """
 
 import re
@@ -13,25 +14,31 @@ from chaosctl.experiment.values import TomlTable
 SECRET_TABLES = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
 """The tables that may hold secrets, by their parent. Command faults may hold them too."""
 
-_NAME = (
+# The patterns below name two groups: `value` is the secret, and `name` is the word that announced it.
+
+_KEYWORD = (
     r"(?P<name>password|passwd|(?<![a-z])pass|requirepass|passphrase|secret|token|credentials?|authorization|cookie"
     r"|(?<![a-z])auth|(?:api|access|secret|private|master)[-_]?key)"
 )
 """The words that announce a secret. "pass" and "auth" must start a word, so "bypass" is none."""
 
 _SCHEME = r"(?:(?:bearer|basic|token|apikey) +)?+"
-"""The scheme of an Authorization header, which is not part of the secret."""
+"""The scheme of an Authorization header, which is not part of the secret.
 
-SECRET_KEY = re.compile(rf"{_NAME}$", re.IGNORECASE)
+`?+` never gives back what it has matched, so the word "Bearer" cannot become the start of the secret.
+"""
+
+SECRET_KEY = re.compile(rf"{_KEYWORD}$", re.IGNORECASE)
 """A key or an option whose whole value is a secret: `DB_PASSWORD`, `X-Api-Key`, `--token`."""
 
 WHOLE_VALUE = re.compile(rf"{_SCHEME}(?P<value>.+)", re.IGNORECASE | re.DOTALL)
+"""The secret in the value of a SECRET_KEY."""
 
-IN_TEXT = [
+EMBEDDED_SECRETS = [
     re.compile(pattern, re.IGNORECASE)
     for pattern in (
-        rf"^--?[\w.-]*{_NAME}=(?P<value>.+)",  # --password=x
-        rf"""{_NAME}(?:=|: +|": *)["']?{_SCHEME}(?P<value>[^\s&;,"']+)""",  # ?token=x, a header, JSON
+        rf"^--?[\w.-]*{_KEYWORD}=(?P<value>.+)",  # --password=x
+        rf"""{_KEYWORD}(?:=|: +|": *)["']?{_SCHEME}(?P<value>[^\s&;,"']+)""",  # ?token=x, a header, JSON
         r"://[^/:@\s]*:(?P<value>[^/@\s]+)@",  # postgresql://user:x@host
     )
 ]
@@ -39,7 +46,10 @@ IN_TEXT = [
 
 
 def hide_secrets(data: TomlTable) -> None:
-    """Replace the secrets in a parsed file's service and command faults by references, and have all of them masked."""
+    """Replace the literal secrets in a parsed file by references, in place.
+
+    Every variable that the file then refers to is registered for masking, which hides its value in chaosctl's output.
+    """
     for table in tables_with_secrets(data):
         table.update(_with_references(table))
         for name in masking.references(table):
@@ -49,10 +59,12 @@ def hide_secrets(data: TomlTable) -> None:
 def tables_with_secrets(data: TomlTable) -> list[TomlTable]:
     """Return the tables of a parsed file in which `${NAME}` has a meaning."""
     tables = []
-    if isinstance(faults := data.get("faults"), list):
+    faults = data.get("faults")
+    if isinstance(faults, list):
         tables += [fault for fault in faults if isinstance(fault, dict) and fault.get("kind") == "command"]
     for name, keys in SECRET_TABLES.items():
-        if isinstance(parent := data.get(name), dict):
+        parent = data.get(name)
+        if isinstance(parent, dict):
             tables += [parent[key] for key in keys if isinstance(parent.get(key), dict)]
     return tables
 
@@ -70,20 +82,24 @@ def _with_references(value: Any, key: str = "") -> Any:
             preceding_option = str(item) if is_option else ""
         return items
     if isinstance(value, str):
-        patterns = [WHOLE_VALUE] if SECRET_KEY.search(key) else IN_TEXT
+        patterns = [WHOLE_VALUE] if SECRET_KEY.search(key) else EMBEDDED_SECRETS
         for pattern in patterns:
             value = pattern.sub(lambda match: _replace_secret(match, key), value)
     return value
 
 
 def _replace_secret(match: re.Match[str], key: str) -> str:
-    """Return the matched text with a reference instead of the secret. Templates stay unchanged."""
+    """Return the matched text with a reference instead of the secret.
+
+    A template such as "${DB_PASSWORD}" or "{token}" stays as it is: it holds no secret, and is filled in later.
+    """
     secret = match["value"]
     is_template = "${" in secret or "{{" in secret or any(placeholders(secret))
     if is_template or "\0" in secret:  # An environment variable cannot hold a NUL.
         return match[0]
-    name = match.groupdict().get("name") or key or "password"
+
+    name = match.groupdict().get("name") or key or "password"  # Only a label for the variable.
     reference = masking.store(name, secret)
-    before = match.string[match.start() : match.start("value")]
-    after = match.string[match.end("value") : match.end()]
-    return before + reference + after
+    prefix = match.string[match.start() : match.start("value")]
+    suffix = match.string[match.end("value") : match.end()]
+    return prefix + reference + suffix

@@ -1,8 +1,19 @@
-"""The faults that a service gets if its file names none. They are ordinary faults, run `stepwise` (runner/steps.py).
+"""The faults that a service gets if its file names none.
 
-The order matters. Lost and late answers come first: a request that a node repeats shows only while few operations are
-indeterminate. Crashes come last, and all nodes restart twice, because a wrong recovery often damages the log for the
-next one. The first node gets the most faults, because small services usually make it the primary.
+They are ordinary `[[faults]]` that run `stepwise`: the service must recover from each one before the next one starts.
+The *plan* is this list of faults, each with its start time. For three nodes it takes about 30 seconds:
+
+1. Connection resets and delays between the nodes, which make answers get lost or come late.
+2. Partitions that isolate each node in turn.
+3. A pause of the first node.
+4. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
+
+The order matters. A node whose answer is lost may repeat the request, so that an operation takes effect twice. A check
+can prove that only while few operations are indeterminate (the client does not know whether they took effect). Such
+operations could explain the extra effect, and every fault adds more of them. So resets and delays come first.
+
+Crashes come last, and all nodes restart twice. A wrong recovery often damages the log, and only the next recovery shows
+the damage. The first node gets the most faults, because small services usually make it the primary.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -14,10 +25,10 @@ from chaosctl.experiment.values import TomlTable, duration_text
 DEFAULT_RATE = 30
 """Operations per second."""
 
-START_S = 1.5
+FIRST_FAULT_AT_S = 1.5
 """Time before the first fault."""
 
-CALM_S = 0.4
+GAP_S = 0.4
 """Time between the recovery from one fault and the start of the next."""
 
 FAILOVER_S = 2.5
@@ -32,19 +43,26 @@ RESTART_S = 0.2
 MAX_DELAY_S = 5.0
 """Bounds a delay, so that a long client timeout does not make the run long."""
 
+DELAY_MARGIN_S = 0.5
+"""By how much a delay exceeds the timeout of the clients."""
+
 MAX_PARTITIONS = 3
 """The nodes are divided into this many groups, which are isolated in turn."""
 
+MAX_NODES_IN_NAME = 3
+"""A partition is named after its first nodes, as in "isolate-n1-n4-n7"."""
+
 
 class DefaultPlan(NamedTuple):
-    """The generated `[[faults]]` tables, the duration that they need, and the reason for each omitted fault."""
+    """The generated `[[faults]]` tables, and the duration that they need."""
 
     faults: list[TomlTable]
     duration_s: float
     left_out: dict[str, str]
+    """The reason for each omitted fault, by its name or kind."""
 
 
-class Step(NamedTuple):
+class UnscheduledFault(NamedTuple):
     """A fault before it has a start time. `keys` are the other keys of its table."""
 
     name: str
@@ -59,36 +77,43 @@ def default_plan(
 ) -> DefaultPlan:
     """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out.
 
-    `timeout_s` is the timeout of the clients, and `promises` are the names in `expect.promise`.
+    `timeout_s` is the timeout of the clients. `promises` are the names in `expect.promise`, by which a service says
+    that it guarantees less. With "no-fsync", for example, a power cut may lose data, so the plan has none.
     """
-    late_s = delay_beyond(timeout_s)
-    steps: list[Step] = []
+    delay_s = delay_beyond(timeout_s)
+    planned_faults: list[UnscheduledFault] = []
     if len(nodes) > 1:
-        steps += _network_faults(list(nodes), late_s)
+        planned_faults += _network_faults(list(nodes), delay_s)
     pause = {"kind": "pause", "target": nodes[0]}
-    steps.append(Step(f"pause-{nodes[0]}", pause, max(FAILOVER_S, late_s), priority=4))
-    steps += _crashes(nodes, promises)
-    return fit_steps(steps, _inapplicable_faults(nodes, promises), duration_s)
+    planned_faults.append(UnscheduledFault(f"pause-{nodes[0]}", pause, max(FAILOVER_S, delay_s), priority=4))
+    planned_faults += _crash_faults(nodes, promises)
+    return fit_to_duration(planned_faults, _inapplicable_faults(nodes, promises), duration_s)
 
 
 def delay_beyond(timeout_s: float) -> float:
     """Return a delay in seconds after which clients have timed out, but at most MAX_DELAY_S."""
-    return min(timeout_s + 0.5, MAX_DELAY_S)
+    return min(timeout_s + DELAY_MARGIN_S, MAX_DELAY_S)
 
 
-def fit_steps(steps: list[Step], left_out: dict[str, str], duration_s: float | None) -> DefaultPlan:
-    """Give each step its time. Those that do not fit into `duration_s` move to `left_out`."""
-    needed_s = START_S
-    for step in sorted(steps, key=lambda step: step.priority):
-        if duration_s is None or round(needed_s + step.length_s + CALM_S, 3) <= duration_s:
-            needed_s += step.length_s + CALM_S
+def fit_to_duration(faults: list[UnscheduledFault], left_out: dict[str, str], duration_s: float | None) -> DefaultPlan:
+    """Give each fault its time. Those that do not fit into `duration_s` are left out, in addition to `left_out`.
+
+    The priorities only decide which faults stay. Those that stay run in the order of `faults`, and their times are
+    stretched until they fill `duration_s`. Without a `duration_s`, all faults stay and none is stretched.
+    """
+    planned_faults = list(faults)
+    left_out = dict(left_out)
+    needed_s = FIRST_FAULT_AT_S
+    for fault in sorted(faults, key=lambda fault: fault.priority):
+        if duration_s is None or round(needed_s + fault.length_s + GAP_S, 3) <= duration_s:
+            needed_s += fault.length_s + GAP_S
         else:
-            steps.remove(step)
-            left_out[step.name] = "`duration` is too short. Remove it to run the whole plan"
+            planned_faults.remove(fault)
+            left_out[fault.name] = "`duration` is too short. Remove it to run the whole plan"
 
     if duration_s:
-        return DefaultPlan(_schedule(steps, stretch=duration_s / needed_s), duration_s, left_out)
-    return DefaultPlan(_schedule(steps, stretch=1), round(needed_s, 3), left_out)
+        return DefaultPlan(_schedule(planned_faults, stretch=duration_s / needed_s), duration_s, left_out)
+    return DefaultPlan(_schedule(planned_faults, stretch=1), round(needed_s, 3), left_out)
 
 
 def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dict[str, str]:
@@ -103,55 +128,62 @@ def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dic
     return reasons
 
 
-def _schedule(steps: Sequence[Step], stretch: float) -> list[TomlTable]:
-    """Return the steps as consecutive fault tables, with all times multiplied by `stretch`."""
-    faults = []
-    at_s = START_S
-    for step in steps:
-        times = {"at": _rounded_duration(stretch * at_s), "duration": _rounded_duration(stretch * step.length_s)}
-        faults.append({"name": step.name, **step.keys, **times})
-        at_s += step.length_s + CALM_S
-    return faults
+def _schedule(planned_faults: Sequence[UnscheduledFault], stretch: float) -> list[TomlTable]:
+    """Return the faults as consecutive `[[faults]]` tables, with all times multiplied by `stretch`."""
+    tables = []
+    at_s = FIRST_FAULT_AT_S
+    for fault in planned_faults:
+        times = {
+            "at": _rounded_duration_text(stretch * at_s),
+            "duration": _rounded_duration_text(stretch * fault.length_s),
+        }
+        tables.append({"name": fault.name, **fault.keys, **times})
+        at_s += fault.length_s + GAP_S
+    return tables
 
 
-def _network_faults(nodes: list[str], late_s: float) -> Iterator[Step]:
-    """Yield resets and delays in each direction, then partitions. After `late_s`, clients have timed out."""
+def _network_faults(nodes: list[str], delay_s: float) -> Iterator[UnscheduledFault]:
+    """Yield resets and delays in each direction, then partitions. After `delay_s`, clients have timed out."""
     first, *others = nodes
-    yield from _one_way_faults(first, {"from": [first], "to": others}, late_s, priority=2)
-    yield from _one_way_faults("others", {"from": others, "to": nodes}, late_s, priority=6)
-    # Every node is on the smaller side once, and so the leader is too.
+    yield from _one_way_faults(first, {"from": [first], "to": others}, delay_s, priority=2)
+    yield from _one_way_faults("others", {"from": others, "to": nodes}, delay_s, priority=6)
+
+    # We do not know which node leads. So every node is cut off from the majority once, and the leader is among them.
+    # Five nodes form the groups [n1, n4], [n2, n5] and [n3].
     groups = [nodes[offset::MAX_PARTITIONS] for offset in range(MAX_PARTITIONS)]
     yield _partition(groups[0], FAILOVER_S + 1, priority=1)
-    if len(nodes) > 2:
+    if len(nodes) > 2:  # Two nodes have only one link, which the first partition has already cut.
         for group in groups[1:]:
             yield _partition(group, FAILOVER_S, priority=5)
 
 
-def _one_way_faults(sender: str, direction: TomlTable, late_s: float, *, priority: int) -> Iterator[Step]:
+def _one_way_faults(sender: str, direction: TomlTable, delay_s: float, *, priority: int) -> Iterator[UnscheduledFault]:
     """Disturb one direction only: a request arrives and takes effect, but its answer is lost or late."""
-    delay = {"kind": "delay", "amount": _rounded_duration(late_s)}
-    yield Step(f"reset-from-{sender}", {"kind": "reset"} | direction, RESET_S, priority)
-    yield Step(f"delay-from-{sender}", delay | direction, late_s, priority)
+    delay = {"kind": "delay", "amount": _rounded_duration_text(delay_s)}
+    yield UnscheduledFault(f"reset-from-{sender}", {"kind": "reset"} | direction, RESET_S, priority)
+    yield UnscheduledFault(f"delay-from-{sender}", delay | direction, delay_s, priority)
 
 
-def _partition(group: list[str], length_s: float, *, priority: int) -> Step:
-    label = "-".join(group[:3])
-    return Step(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, priority)
+def _partition(group: list[str], length_s: float, *, priority: int) -> UnscheduledFault:
+    label = "-".join(group[:MAX_NODES_IN_NAME])
+    return UnscheduledFault(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, priority)
 
 
-def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[Step]:
+def _crash_faults(nodes: Sequence[str], promises: Collection[str]) -> Iterator[UnscheduledFault]:
+    """Yield crashes of the first node, of the last node, and twice of all nodes, as far as the promises allow."""
     if "no-durability" in promises:
         return
-    yield Step(f"crash-{nodes[0]}", {"kind": "crash", "target": nodes[0]}, FAILOVER_S / 2, priority=3)
+    yield UnscheduledFault(f"crash-{nodes[0]}", {"kind": "crash", "target": nodes[0]}, FAILOVER_S / 2, priority=3)
     if len(nodes) > 1:
-        yield Step(f"crash-{nodes[-1]}", {"kind": "crash", "target": nodes[-1]}, RESTART_S, priority=6)
+        yield UnscheduledFault(f"crash-{nodes[-1]}", {"kind": "crash", "target": nodes[-1]}, RESTART_S, priority=6)
+
     crash_all = {"kind": "crash", "target": "all"}
-    yield Step("crash-all", crash_all, RESTART_S, priority=0)
+    yield UnscheduledFault("crash-all", crash_all, RESTART_S, priority=0)
     if "no-fsync" in promises:
-        yield Step("crash-all-again", crash_all, RESTART_S, priority=0)
+        yield UnscheduledFault("crash-all-again", crash_all, RESTART_S, priority=0)
     else:
-        yield Step("power-cut", crash_all | {"disk": POWER_CUT}, RESTART_S, priority=0)
+        yield UnscheduledFault("power-cut", crash_all | {"disk": POWER_CUT}, RESTART_S, priority=0)
 
 
-def _rounded_duration(seconds: float) -> str:
+def _rounded_duration_text(seconds: float) -> str:
     return duration_text(round(seconds, 3))

@@ -1,6 +1,10 @@
 """Collects the errors of one experiment file, so that the user sees all of them at once.
 
-Validators report an error by key path. This module finds the source line or `--set` argument for that path.
+A check reports an error by its key path, and this module finds the source line or `--set` argument for that path:
+
+    diagnostics.add(("faults", 0, "kind"), 'unknown fault "partion".')  # split.toml:22: faults[0].kind: unknown ...
+
+One mistake should give one message. So later checks ask `has_error_at`, and skip what is already reported.
 """
 
 from collections.abc import Mapping
@@ -27,8 +31,10 @@ class Diagnostics:
         self.misspelt: dict[KeyPath, str] = {}
         """The spelling in the file of each misspelt key, by its corrected path."""
         self._errors: list[Diagnostic] = []
-        self._paths: set[KeyPath] = set()
-        self._ancestors: set[KeyPath] = set()
+        self._error_paths: set[KeyPath] = set()
+        """The paths that have an error, such as ("faults", 0, "kind")."""
+        self._ancestors_of_errors: set[KeyPath] = set()
+        """The tables and lists that contain those paths, such as ("faults", 0) and ("faults",)."""
 
     def __len__(self) -> int:
         return len(self._errors)
@@ -38,40 +44,40 @@ class Diagnostics:
 
         If the file does not contain the path, the error points to the closest enclosing table.
         """
-        self._errors.append(self._at_path(path, message, at_key=at_key))
+        self._errors.append(self._diagnostic_at_path(path, message, at_key=at_key))
         if path:
-            self._paths.add(path)
-            self._ancestors.update(_prefixes(path[:-1]))
+            self._error_paths.add(path)
+            self._ancestors_of_errors.update(_prefixes(path[:-1]))
 
     def add_at(self, span: Span, message: str) -> None:
         """Report an error that has a position but no key, such as a syntax error."""
-        self._errors.append(self._at_span(span, "", message))
+        self._errors.append(self._diagnostic_at_span(span, "", message))
 
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""
-        has_error_below = path in self._ancestors
-        return has_error_below or any(prefix in self._paths for prefix in _prefixes(path))
+        has_error_below = path in self._ancestors_of_errors
+        return has_error_below or any(prefix in self._error_paths for prefix in _prefixes(path))
 
     def raise_if_any(self) -> None:
         """Raise BadInput with all errors in file order, if there are any."""
         if not self._errors:
             return
-        diagnostics = sorted(self._errors, key=lambda error: (error.line, error.column))
-        diagnostics = list(dict.fromkeys(diagnostics))
+        distinct_errors = dict.fromkeys(self._errors)
+        diagnostics = sorted(distinct_errors, key=lambda error: (error.line, error.column))
         if len(diagnostics) > MAX_DIAGNOSTICS:
-            rest = Diagnostic(self.file, 0, 0, "", f"and {len(diagnostics) - MAX_DIAGNOSTICS} more errors")
-            diagnostics = [*diagnostics[:MAX_DIAGNOSTICS], rest]
+            summary = diagnostic_without_line(self.file, f"and {len(diagnostics) - MAX_DIAGNOSTICS} more errors")
+            diagnostics = [*diagnostics[:MAX_DIAGNOSTICS], summary]
         raise BadInput(diagnostics)
 
-    def _at_path(self, path: KeyPath, message: str, *, at_key: bool) -> Diagnostic:
+    def _diagnostic_at_path(self, path: KeyPath, message: str, *, at_key: bool) -> Diagnostic:
         path = self._as_written(path)
-        override = self._override(path)
+        override = self._override_of(path)
         if override is not None:
-            return Diagnostic(f"--set {override}", 0, 0, path_text(path), message)
+            return diagnostic_without_line(f"--set {override}", message, path)
         span = self._closest_span(path, at_key=at_key)
         if span is None:
-            return Diagnostic(self.file, 0, 0, path_text(path), message)
-        return self._at_span(span, path_text(path), message)
+            return diagnostic_without_line(self.file, message, path)
+        return self._diagnostic_at_span(span, path_text(path), message)
 
     def _closest_span(self, path: KeyPath, *, at_key: bool) -> Span | None:
         """Return where the file has this path, or else its closest ancestor."""
@@ -90,8 +96,12 @@ class Diagnostics:
         """Return the path with the file's own spelling of misspelt keys."""
         return tuple(self.misspelt.get(path[: number + 1], part) for number, part in enumerate(path))
 
-    def _override(self, path: KeyPath) -> str | None:
-        """Return the `--set` argument that set this path or an ancestor, or that created it implicitly."""
+    def _override_of(self, path: KeyPath) -> str | None:
+        """Return the `--set` argument that is responsible for this path, or None if the file is.
+
+        An argument is responsible for the path that it sets, and for everything below. It is also responsible for a
+        table above, if the file lacks that table: `--set network.latency.mean=1ms` may create `network.latency`.
+        """
         for prefix in _prefixes(path):
             if prefix in self.overridden:
                 return self.overridden[prefix]
@@ -103,13 +113,18 @@ class Diagnostics:
                 return argument
         return None
 
-    def _at_span(self, span: Span, path: str, message: str) -> Diagnostic:
+    def _diagnostic_at_span(self, span: Span, path: str, message: str) -> Diagnostic:
         line = self.lines[span.line - 1] if span.line <= len(self.lines) else ""
-        shown = "".join(char if char.isprintable() else " " for char in line)
-        if span.column > MAX_LINE_CHARS:
-            shown = ""
-        width = min(span.width, max(1, MAX_LINE_CHARS - span.column))
-        return Diagnostic(self.file, span.line, span.column, path, message, shown[:MAX_LINE_CHARS].rstrip(), width)
+        if span.column > MAX_LINE_CHARS:  # The excerpt would end before the error.
+            line = ""
+        excerpt = "".join(char if char.isprintable() else " " for char in line[:MAX_LINE_CHARS]).rstrip()
+        width = min(span.width, max(1, MAX_LINE_CHARS - span.column))  # The underline must end within the excerpt.
+        return Diagnostic(self.file, span.line, span.column, path, message, excerpt, width)
+
+
+def diagnostic_without_line(source: str, message: str, path: KeyPath = ()) -> Diagnostic:
+    """Return an error that has no line and column. `source` is a file or a command-line argument."""
+    return Diagnostic(source, line=0, column=0, path=path_text(path), what=message)
 
 
 def _prefixes(path: KeyPath) -> list[KeyPath]:

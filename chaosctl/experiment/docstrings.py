@@ -24,11 +24,12 @@ def option_docstrings(options: type[msgspec.Struct]) -> dict[str, str]:
     return {name: " ".join(docstrings.get(name, "").split()) for name in options.__struct_fields__}
 
 
-def _inherited_docstrings(table: type, root: type) -> dict[str, str]:
+def _inherited_docstrings(model: type, root: type) -> dict[str, str]:
+    """Return the docstrings of a class and its ancestors below `root`. Those of a subclass win."""
     docstrings: dict[str, str] = {}
-    for model in reversed(table.__mro__):
-        if issubclass(model, root) and model is not root:
-            docstrings |= _attribute_docstrings(model)
+    for ancestor in reversed(model.__mro__):
+        if issubclass(ancestor, root) and ancestor is not root:
+            docstrings |= _attribute_docstrings(ancestor)
     return docstrings
 
 
@@ -39,8 +40,8 @@ def _attribute_docstrings(model: type) -> dict[str, str]:
     assert isinstance(definition, ast.ClassDef)
 
     docstrings = {}
-    for statement, below in pairwise(definition.body):
-        match statement, below:
+    for statement, next_statement in pairwise(definition.body):
+        match statement, next_statement:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
                 docstrings[name] = inspect.cleandoc(text)
     return docstrings

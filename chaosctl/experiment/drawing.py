@@ -1,7 +1,8 @@
 """Draws the fault schedule as a text chart for `chaosctl validate`.
 
 Each fault has a bar over the duration of the run, with its keys below. A full block means that the fault is certainly
-active, and a light block that this depends on random times. Dots mean that it is started by a trigger.
+active, and a light block that this depends on random times. Dots mean that the start cannot be predicted,
+because the fault waits for a message or an event. A diamond is a fault that ends as soon as it is applied.
 
            0s     2s     4s     6s     8s
            ┬──────┬──────┬──────┬───────┬
@@ -15,14 +16,17 @@ from math import ceil
 from textwrap import wrap
 
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.fault_validation import start_times
+from chaosctl.experiment.fault_order import start_times
 from chaosctl.experiment.model import Experiment, FaultTable
-from chaosctl.experiment.values import Range, duration_text, toml_key, toml_text
+from chaosctl.experiment.values import Range, duration_text, toml_assignments
 
 MAX_REPETITIONS = 500
 """More repetitions of a fault are not drawn: they would fill every column anyway."""
 
 MIN_WIDTH_CHARS = 40
+
+AXIS_INTERVALS = 4
+"""The time axis has a tick at every quarter of the run."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +57,7 @@ def glyphs_for(encoding: str) -> Glyphs:
 def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE) -> str:
     """Return the chart, at most `width` characters wide. Without faults, it is only a caption."""
     width = max(width, MIN_WIDTH_CHARS)
-    lines = [_clipped(line, width) for line in wrap(_caption(experiment), width)]
+    lines = [_truncate(line, width) for line in wrap(_caption(experiment), width)]
     if not experiment.faults:
         return "\n".join([*lines, "No faults."])
 
@@ -65,7 +69,7 @@ def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = U
     lines.append("")
     lines += [" " * indent + row for row in _axis(scale, glyphs)]
     for name, fault, start in zip(names, experiment.faults, start_times(experiment.faults), strict=True):
-        label = _clipped(name, label_width).ljust(indent)
+        label = _truncate(name, label_width).ljust(indent)
         bar = _bar(fault, start, scale, glyphs)
         lines.append(f"{label}{bar}".rstrip())
         lines += wrap(_settings_text(fault), width, initial_indent="  ", subsequent_indent="    ")
@@ -99,8 +103,10 @@ def _caption(experiment: Experiment) -> str:
     workload = experiment.workload
     if workload.script:
         load = f"{len(workload.script)} scripted operations"
+    elif workload.clients:
+        load = f"{workload.clients} clients"
     else:
-        load = f"{workload.clients} clients" if workload.clients else "clients"
+        load = "clients"
 
     nodes = len(system.node_names())
     duration = duration_text(experiment.duration)
@@ -108,16 +114,17 @@ def _caption(experiment: Experiment) -> str:
 
 
 def _axis(scale: _Scale, glyphs: Glyphs) -> list[str]:
-    """Return the two rows of the time axis: labels at every quarter, and the line with its ticks."""
+    """Return the two rows of the time axis: the labels, and the line with its ticks."""
+    # A label is centred on its tick, but stays within the chart. It is left out if it would touch the previous label.
     labels = [" "] * (scale.width + 1)
     line = [glyphs.line] * scale.width
-    for quarter in range(5):
-        column = round(quarter * (scale.width - 1) / 4)
+    for tick in range(AXIS_INTERVALS + 1):
+        column = round(tick * (scale.width - 1) / AXIS_INTERVALS)
         line[column] = glyphs.tick
 
-        text = duration_text(round(scale.duration_s * quarter / 4, 6))
-        centred = max(0, column - len(text) // 2)
-        start = min(centred, scale.width - len(text))
+        text = duration_text(round(scale.duration_s * tick / AXIS_INTERVALS, 6))
+        centred_start = max(0, column - len(text) // 2)
+        start = min(centred_start, scale.width - len(text))
         stop = start + len(text)
         has_room = all(char == " " for char in labels[max(0, start - 1) : stop + 1])
         if has_room:
@@ -130,6 +137,7 @@ def _bar(fault: FaultTable, first_start: Range | None, scale: _Scale, glyphs: Gl
     if first_start is None:
         return glyphs.waiting * scale.width
     cells = [" "] * scale.width
+    # Times may be random, so each start and stop is a range from its earliest (`low`) to its latest (`high`) time.
     for start, stop in _occurrences(fault, first_start, scale.duration_s):
         # It may be active from its earliest start to its latest stop.
         for column in scale.columns(start.low, stop.high):
@@ -158,9 +166,10 @@ def _occurrences(fault: FaultTable, start: Range, end_s: float) -> Iterator[tupl
 
 
 def _settings_text(fault: FaultTable) -> str:
-    keys = {key: value for key, value in as_written(fault).items() if key not in {"name", "kind"}}
-    return f"{fault.kind}: " + ", ".join(f"{toml_key(key)} = {toml_text(value)}" for key, value in keys.items())
+    """Return the line below a bar, such as `crash: at = "2s"`."""
+    settings = {key: value for key, value in as_written(fault).items() if key not in {"name", "kind"}}
+    return f"{fault.kind}: {', '.join(toml_assignments(settings))}"
 
 
-def _clipped(text: str, width: int) -> str:
+def _truncate(text: str, width: int) -> str:
     return text if len(text) <= width else text[: width - 1] + "~"

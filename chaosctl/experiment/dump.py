@@ -4,8 +4,11 @@
 those within a fault, are written inline.
 """
 
-from chaosctl.experiment.model import Configured, Experiment, Table
-from chaosctl.experiment.values import TomlTable, toml_key, toml_text
+from chaosctl.experiment.model import Experiment, Table, TableWithOptions
+from chaosctl.experiment.values import TomlTable, toml_assignments, toml_key
+
+MAX_HEADER_DEPTH = 2
+"""`[system.options]` is a header, and tables inside it are inline."""
 
 _TAG_KEYS = ("kind", "distribution")
 """Keys that select a table's model. They are written even though they equal that model's default."""
@@ -14,28 +17,32 @@ _TAG_KEYS = ("kind", "distribution")
 def dump(experiment: Experiment) -> str:
     """Return TOML that loads as an equal experiment."""
     lines = []
-    if experiment.code:  # Resumed sweeps and the caches of workers know an experiment by its text.
+    # Caches and resumed searches compare this text to tell whether an experiment has changed. With the digest, the text
+    # also changes if the user edits one of the Python files that the experiment names.
+    if experiment.code:
         lines.append(f"# Digest of the Python files: {experiment.code.digest}")
     if experiment.system.has_services and not experiment.faults:
-        lines.append("faults = []")  # Without the key, a service would get the default plan when it is loaded again.
+        lines.append("faults = []")  # Without the key, a service would get the default faults when loaded again.
     lines += _table_lines(as_written(experiment), path=())
     return "\n".join(lines).lstrip("\n") + "\n"
 
 
 def as_written(table: Table) -> TomlTable:
     """Return a table as plain TOML data, with the keys and units of the file and without defaults."""
-    nested = {name for name in type(table).model_fields if _holds_tables(getattr(table, name))}
-    scalars = table.model_dump(by_alias=True, exclude_defaults=True, exclude_none=True, exclude=nested)
+    # pydantic would write a nested fault or latency as its declared base class, and lose the keys of the subclass.
+    nested_fields = {name for name in type(table).model_fields if _holds_tables(getattr(table, name))}
+    scalars = table.model_dump(by_alias=True, exclude_defaults=True, exclude_none=True, exclude=nested_fields)
+
     result: TomlTable = {}
     for name, field in type(table).model_fields.items():
         key = field.alias or name
         value = getattr(table, name)
         if name in _TAG_KEYS and value is not None:
             result[key] = value
-        elif name in nested and value != field.get_default():
+        elif name in nested_fields and value != field.get_default():
             result[key] = _nested_as_written(value)
-        elif name == "options" and isinstance(table, Configured) and value:
-            result[key] = table.written_options()
+        elif name == "options" and isinstance(table, TableWithOptions) and value:
+            result[key] = table.written_options()  # Durations get their units back: 0.05 becomes "50ms".
         elif key in scalars:
             result[key] = scalars[key]
     return result
@@ -44,7 +51,9 @@ def as_written(table: Table) -> TomlTable:
 def _nested_as_written(value: Table | list[Table] | dict[str, Table]) -> TomlTable | list[TomlTable]:
     if isinstance(value, dict):
         return {name: as_written(table) for name, table in value.items()}
-    return as_written(value) if isinstance(value, Table) else [as_written(table) for table in value]
+    if isinstance(value, list):
+        return [as_written(table) for table in value]
+    return as_written(value)
 
 
 def _holds_tables(value: object) -> bool:
@@ -58,9 +67,10 @@ def _holds_tables(value: object) -> bool:
 
 def _table_lines(table: TomlTable, path: tuple[str, ...]) -> list[str]:
     """Return the lines of a table. Plain keys come first, because keys after a header would belong to that header."""
-    nested = {key: value for key, value in table.items() if _has_header(value, path)}
-    lines = [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items() if key not in nested]
-    for key, value in nested.items():
+    sections = {key: value for key, value in table.items() if _has_header(value, path)}
+    plain_keys = {key: value for key, value in table.items() if key not in sections}
+    lines = toml_assignments(plain_keys)
+    for key, value in sections.items():
         lines += _section_lines(value, (*path, key))
     return lines
 
@@ -82,7 +92,7 @@ def _section_lines(value: TomlTable | list[TomlTable], path: tuple[str, ...]) ->
 
 def _has_header(value: object, path: tuple[str, ...]) -> bool:
     """Return whether a value in the table at `path` is written under a header, and not inline."""
-    if len(path) >= 2 or path == ("faults",):
+    if len(path) >= MAX_HEADER_DEPTH or path == ("faults",):
         return False
     if isinstance(value, list):
         return bool(value) and all(isinstance(item, dict) for item in value)

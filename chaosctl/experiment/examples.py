@@ -5,7 +5,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaosctl.experiment.library import packaged
+from chaosctl.experiment.library import packaged_folder
 from chaosctl.experiment.values import toml_text
 
 
@@ -20,8 +20,12 @@ class Example:
     """Whether the program imports database drivers, which the user installs beside chaosctl."""
 
     def read(self) -> dict[Path, str]:
-        """Return the text of each file, by the relative path at which to write it."""
-        source = packaged("examples") / self.folder
+        """Return the text of each file, by the relative path at which to write it.
+
+        The experiments start their program with "python3". If that Python would lack the database drivers, the copies
+        name the Python that runs chaosctl instead.
+        """
+        source = packaged_folder("examples") / self.folder
         texts = {Path(name): (source / name).read_text(encoding="utf-8") for name in self.files}
         if self.needs_drivers and not _is_environment_active():
             return {path: text.replace('"python3"', toml_text(sys.executable)) for path, text in texts.items()}

@@ -1,4 +1,7 @@
-"""Samplers and means for the latency distributions of experiment files.
+"""Draws delays from the latency distributions of experiment files, and computes their means.
+
+The network draws a delay for each message. The means tell how slow a network is, and so how much the default timeouts
+must grow (timeouts.py).
 
 Samplers keep no state, so equal generators give equal samples. That is why they use `normalvariate` and not `gauss`,
 which caches every second value.
@@ -25,6 +28,7 @@ from chaosctl.experiment.model import (
     Pareto,
     Uniform,
 )
+from chaosctl.units import NS_PER_S
 
 MIN_LATENCY_S = 0.001
 """Timers of real processes cannot tell a shorter latency from none."""
@@ -32,12 +36,16 @@ MIN_LATENCY_S = 0.001
 MAX_LOCAL_ROUND_TRIP_S = 0.02
 """The default timeouts of patterns and clients suit round trips up to this length."""
 
+
+ESTIMATE_SAMPLES = 1000
+"""How many delays are drawn to estimate a typical one, if the mean is infinite."""
+
 Sampler = Callable[[Random], float]
 """Draws a delay in seconds, never below zero."""
 
 
-class Fixed(msgspec.Struct, frozen=True):
-    """The sampler of a constant latency. Links recognize it and skip sampling."""
+class ConstantSampler(msgspec.Struct, frozen=True):
+    """The sampler of a constant latency. It is a class, so that the network can recognize it and skip the call."""
 
     seconds: float
 
@@ -49,7 +57,7 @@ def sampler(latency: Latency) -> Sampler:
     """Return a picklable sampler for a distribution."""
     match latency:
         case Constant(mean=mean):
-            return Fixed(mean)
+            return ConstantSampler(mean)
         case Uniform(min=low, max=high):
             return partial(_uniform, low, high)
         case Mixture():
@@ -59,17 +67,22 @@ def sampler(latency: Latency) -> Sampler:
 
 def mean_ns(latency: Latency) -> float:
     """Return the distribution's mean in nanoseconds; infinite for a Pareto tail with alpha up to 1."""
-    return _mean(latency) * 1e9
+    return _mean_s(latency) * NS_PER_S
 
 
 def typical_s(latency: Latency) -> float:
-    """Return the mean, at least MIN_LATENCY_S. If it is infinite, estimate it without the slowest tenth."""
-    mean = mean_ns(latency) / 1e9
+    """Return the mean, at least MIN_LATENCY_S.
+
+    A Pareto distribution with `alpha` up to 1 has an infinite mean, although most of its delays are short. Then we use
+    the mean of a sample without its slowest tenth. The sample has a fixed seed, so every run gets the same result.
+    """
+    mean = mean_ns(latency) / NS_PER_S
     if mean == inf:
         draw = sampler(latency)
         random = Random(0)
-        samples = sorted(draw(random) for _ in range(1000))
-        mean = fmean(samples[:900])
+        samples = sorted(draw(random) for _ in range(ESTIMATE_SAMPLES))
+        slowest_tenth = ESTIMATE_SAMPLES // 10
+        mean = fmean(samples[:-slowest_tenth])
     return max(mean, MIN_LATENCY_S)
 
 
@@ -85,6 +98,7 @@ def timeout_factor(experiment: Experiment) -> int:
 
 
 def _tailed_sampler(latency: Latency) -> Sampler:
+    """Return the sampler of a distribution that has no upper bound."""
     match latency:
         case Normal(mean=mean, deviation=deviation):
             return partial(_normal, mean, deviation)
@@ -127,11 +141,13 @@ def _pareto(low: float, alpha: float, random: Random) -> float:
 
 
 def _mixture(samplers: list[Sampler], cumulative_weights: list[float], random: Random) -> float:
-    chosen = bisect_right(cumulative_weights, random.random() * cumulative_weights[-1], 0, len(samplers) - 1)
-    return samplers[chosen](random)
+    """Pick one sampler by weight, and draw from it. The weights 9 and 1 are given as [9, 10]."""
+    position = random.random() * cumulative_weights[-1]
+    index = bisect_right(cumulative_weights, position, hi=len(samplers) - 1)  # Rounding may reach the total weight.
+    return samplers[index](random)
 
 
-def _mean(latency: Latency) -> float:
+def _mean_s(latency: Latency) -> float:
     match latency:
         case Constant(mean=mean) | Exponential(mean=mean):
             return mean
@@ -145,14 +161,17 @@ def _mean(latency: Latency) -> float:
             return low * alpha / (alpha - 1) if alpha > 1 else inf
         case Mixture(of=shares):
             total_weight = fsum(share.weight for share in shares)
-            return fsum(share.weight * _mean(share.latency) for share in shares) / total_weight
+            return fsum(share.weight * _mean_s(share.latency) for share in shares) / total_weight
     raise ValueError(f"unknown distribution {latency.distribution!r}")
 
 
 def _rectified_normal_mean(mean: float, deviation: float) -> float:
-    """Return the mean of a normal distribution whose negative draws count as zero."""
+    """Return the mean of a normal distribution whose negative draws count as zero (a "rectified Gaussian").
+
+    It is `mean * cdf(z) + deviation * pdf(z)`, with the cdf and pdf of the standard normal distribution.
+    """
     if not deviation:
         return mean
-    scaled = mean / deviation
-    above_zero = (1 + erf(scaled / sqrt(2))) / 2
-    return mean * above_zero + deviation * exp(-(scaled**2) / 2) / sqrt(2 * pi)
+    z = mean / deviation
+    share_above_zero = (1 + erf(z / sqrt(2))) / 2
+    return mean * share_above_zero + deviation * exp(-(z**2) / 2) / sqrt(2 * pi)

@@ -1,14 +1,15 @@
 """The built-in experiments, and how `chaosctl run raft-election/leader-crash` finds one from any folder.
 
 In a checkout they are in `experiments/`, in an installed wheel in `chaosctl/_experiments`. One experiment per folder
-begins with the line `# Start here.`.
+begins with the line `# Start here.`. A name has the form `folder/stem`, where the stem is the file's name without
+".toml". `TOPICS` lets `chaosctl list` show the experiments under the terms that textbooks use.
 """
 
 from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.errors import BadInput
-from chaosctl.experiment.suggestions import nearest
+from chaosctl.experiment.suggestions import nearest_name
 
 START_MARKER = "# Start here."
 
@@ -34,76 +35,81 @@ TOPICS = (
 )
 
 
-def find(name_or_path: str) -> Path:
+def find_experiment(name_or_path: str) -> Path:
     """Resolve a path or the name of a built-in experiment. Raises BadInput, with the closest name, if neither exists.
 
-    An existing path takes precedence, then `pattern/stem`, then a stem that is unique among the built-in experiments.
+    An existing path takes precedence, then `folder/stem`, then a stem that is unique among the built-in experiments.
     """
     path = Path(name_or_path)
     if not name_or_path.isprintable() or not name_or_path:
         raise BadInput(f"{name_or_path!r}: this is not a file name.")
-    if path.is_file() or path.is_fifo():
+    if path.is_file() or path.is_fifo():  # A shell's `<(command)` is a FIFO.
         return path
 
-    wanted = name_or_path.removesuffix(".toml").removeprefix("experiments/")
-    known = names()
-    matches = [wanted] if wanted in known else [name for name in known if _stem(name) == wanted]
+    requested_name = name_or_path.removesuffix(".toml").removeprefix("experiments/")
+    built_in_names = names()
+    if requested_name in built_in_names:
+        return folder() / f"{requested_name}.toml"
+    matches = [name for name in built_in_names if _stem(name) == requested_name]
     if len(matches) == 1:
         return folder() / f"{matches[0]}.toml"
     if matches:
         raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
     if path.is_dir():
         raise BadInput(f"{name_or_path}: this is a folder. {_folder_hint(path)}")
-    raise BadInput(f"{name_or_path}: no such file or built-in experiment. {_hint(path, wanted, known)}")
+    hint = _hint(path, requested_name, built_in_names)
+    raise BadInput(f"{name_or_path}: no such file or built-in experiment. {hint}")
 
 
 def folder() -> Path:
     """Return where the built-in experiments are."""
-    return packaged("experiments")
+    return packaged_folder("experiments")
 
 
-def packaged(name: str) -> Path:
+def packaged_folder(name: str) -> Path:
     """Return a top-level folder of the checkout, or the copy that pyproject.toml puts into the wheel."""
     installed = _PACKAGE / f"_{name}"
     return installed if installed.is_dir() else _PACKAGE.parent / name
 
 
 def names() -> list[str]:
-    """Return the names of all built-in experiments, `pattern/stem`, sorted."""
+    """Return the names of all built-in experiments, `folder/stem`, sorted."""
     root = folder()
     return sorted(path.relative_to(root).with_suffix("").as_posix() for path in root.glob("*/*.toml"))
 
 
-def is_start(name: str) -> bool:
+def is_starting_point(name: str) -> bool:
     """Return whether a built-in experiment is the one of its folder to start with."""
     return (folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)
 
 
-def _hint(path: Path, wanted: str, known: list[str]) -> str:
+def _hint(path: Path, requested_name: str, built_in_names: list[str]) -> str:
     """Return advice for a name that matches nothing. It may be a folder of built-in experiments, or misspelt."""
-    if starts := [name for name in known if name.startswith(f"{wanted}/") and is_start(name)]:
-        return f"Start with {starts[0]}."
-    closest = _closest_name(path, wanted, known)
+    for name in built_in_names:
+        if name.startswith(f"{requested_name}/") and is_starting_point(name):
+            return f"Start with {name}."
+    closest = _closest_name(path, requested_name, built_in_names)
     return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."
 
 
-def _closest_name(path: Path, wanted: str, known: list[str]) -> str | None:
+def _closest_name(path: Path, requested_name: str, built_in_names: list[str]) -> str | None:
     """Return a similar file in the same folder, or else a built-in experiment with a similar name or stem."""
     siblings = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
-    if path.suffix == ".toml" and (sibling := nearest(str(path), siblings)):
+    if path.suffix == ".toml" and (sibling := nearest_name(str(path), siblings)):
         return sibling
     if path.is_absolute():
         return None
-    if built_in := nearest(wanted, known):
+    if built_in := nearest_name(requested_name, built_in_names):
         return built_in
-    stem = nearest(_stem(wanted), [_stem(name) for name in known])
-    return next((name for name in known if _stem(name) == stem), None)
+    stem = nearest_name(_stem(requested_name), [_stem(name) for name in built_in_names])
+    return next((name for name in built_in_names if _stem(name) == stem), None)
 
 
 def _folder_hint(path: Path) -> str:
-    inside = sorted(path.glob("*.toml"))
-    return f"Name a file in it, such as {inside[0]}." if inside else "Name an experiment file."
+    files = sorted(path.glob("*.toml"))
+    return f"Name a file in it, such as {files[0]}." if files else "Name an experiment file."
 
 
 def _stem(name: str) -> str:
+    """Return "leader-crash" for "raft-election/leader-crash"."""
     return name.rpartition("/")[2]

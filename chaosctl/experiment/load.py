@@ -1,10 +1,16 @@
 """Loads an experiment file: returns an `Experiment`, or raises BadInput with all errors at once.
 
-Loading parses the text (toml.py), applies overrides and defaults, builds the tables (tables.py), checks options
-(options.py), and then checks the tables against each other (validation.py, fault_validation.py, service_validation.py).
-Every step after parsing reports its errors and continues.
+Loading has these steps:
 
-`[swarm]` lists alternative values of keys, from which each seed of a sweep picks one. Every one must give a valid file.
+1. Parse the text (toml.py), and apply the `--set` overrides.
+2. Read the user's Python files that the experiment names (own_code.py).
+3. Replace secrets by references, add defaults, and convert the bounds of thresholds to numbers.
+4. Build the tables (tables.py), and check the options of the pattern and the workload (options.py).
+5. Check the tables against each other (validation.py and the modules named `*_validation.py`).
+6. Check each alternative value in `[swarm]`, and the options that are a minimum and a maximum.
+
+An error in steps 1 and 2 ends the loading. Steps 3 to 5 continue after an error, so the user sees them all at once.
+The `Catalogue` has the valid names of patterns (the protocols that chaosctl runs itself), faults, workloads and checks.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,8 +23,8 @@ from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.fault_validation import check_faults, check_when
 from chaosctl.experiment.latency import timeout_factor
-from chaosctl.experiment.model import Configured, Experiment
-from chaosctl.experiment.options import check_options, durations
+from chaosctl.experiment.model import Experiment, TableWithOptions
+from chaosctl.experiment.options import check_options, duration_options
 from chaosctl.experiment.overrides import apply_overrides
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.scope import Scope, Selection
@@ -67,20 +73,19 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     selection = Selection.of(data, catalogue)
     option_names = {table: struct.__struct_fields__ for table, struct in selection.options.items()}
     experiment = TableBuilder(catalogue, diagnostics, option_names).build(Experiment, data)
-    checked = {
-        table: _with_checked_options(getattr(experiment, table), selection, table, diagnostics)
-        for table in selection.options
-    }
-    _check_sizes(experiment, selection, checked, diagnostics)
-
+    converted_tables = _convert_options(experiment, selection, diagnostics)
+    _check_inherited_options(experiment, selection, converted_tables, diagnostics)
     _check_semantics(Scope.of(experiment, catalogue, diagnostics, selection))
     diagnostics.raise_if_any()
+
+    # The remaining checks need an experiment that is valid so far.
     _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
-
-    experiment = experiment.model_copy(update=checked).with_code(code)
-    _check_ranges(experiment, selection, diagnostics)
+    experiment = experiment.model_copy(update=converted_tables).with_code(code)
+    _check_min_max_options(experiment, selection, diagnostics)
     diagnostics.raise_if_any()
+
+    # On a slow network, the default timeout of clients grows.
     workload = experiment.workload.for_network(timeout_factor(experiment))
     return experiment.model_copy(update={"workload": workload})
 
@@ -90,7 +95,8 @@ def _read_data(text: str, catalogue: Catalogue, overrides: Sequence[str], diagno
     data = parse(text, diagnostics)
     diagnostics.positions = locate(text)
     if application := find_application(data, diagnostics):
-        load_file(application, catalogue, data.get("set", []))  # Reports its errors with its own lines.
+        # This file takes its system from another one. Load that one alone first, so its errors point to its own lines.
+        load_file(application, catalogue, data.get("set", []))
         data = with_application(data, application)
     diagnostics.overridden, override_errors = apply_overrides(data, overrides)
     if override_errors:
@@ -113,6 +119,10 @@ def _check_semantics(scope: Scope) -> None:
             check_when(scope, step.when, ("workload", "script", number, "when"))
 
 
+# `[swarm]` lists alternative values of keys, such as `"system.nodes" = [3, 5]`. `chaosctl sweep --swarm` runs a file
+# with many seeds, and each seed picks one of the values. So every value must give a valid file.
+
+
 def _check_swarm_keys(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Report and remove invalid keys of `[swarm]`. Silently remove those that `--set` overrides."""
     swarm = data.get("swarm")
@@ -127,15 +137,15 @@ def _check_swarm_keys(data: TomlTable, diagnostics: Diagnostics) -> None:
             del swarm[key]
 
 
-def _swarm_key_error(key: str, values: object) -> str:
-    """Return why `[swarm]` cannot vary this key, or "" if it can."""
+def _swarm_key_error(key: str, values: object) -> str | None:
+    """Return why `[swarm]` cannot vary this key, or None if it can."""
     top_level_key, _, _ = key.partition(".")
     if top_level_key in NOT_SWARMABLE:
         return "has no effect on a run, so seeds cannot choose it."
     if isinstance(values, dict) and values:  # TOML reads `system.nodes = [3, 5]` as a table.
         inner_key = next(iter(values))
         return f'must be in quotes as a whole, such as "{key}.{inner_key}" = [...].'
-    return ""
+    return None
 
 
 def _check_swarm_values(
@@ -144,51 +154,66 @@ def _check_swarm_values(
     """Load the file once with each value in `[swarm]`, and report the values that make it invalid."""
     for key, values in experiment.swarm.items():
         for value in map(toml_text, values):
+            swarm_overrides = ["swarm={}", f"{key}={value}"]  # An empty `[swarm]` ends the recursion.
             try:
-                load(text, catalogue, file=diagnostics.file, overrides=[*overrides, "swarm={}", f"{key}={value}"])
+                load(text, catalogue, file=diagnostics.file, overrides=[*overrides, *swarm_overrides])
             except BadInput as error:
                 diagnostics.add(("swarm", key), f"{value} does not work: {error.diagnostics[0].what}", at_key=True)
 
 
-def _check_sizes(
-    experiment: Experiment, selection: Selection, checked: Mapping[str, Configured], diagnostics: Diagnostics
+# `[system.options]` and `[workload.options]`.
+
+
+def _convert_options(
+    experiment: Experiment, selection: Selection, diagnostics: Diagnostics
+) -> dict[str, TableWithOptions]:
+    """Return the tables "system" and "workload" with only their valid options, and with durations in seconds."""
+    tables = {}
+    for name, struct in selection.options.items():
+        table: TableWithOptions = getattr(experiment, name)
+        valid_options = check_options(struct, table.options, (name, "options"), diagnostics)
+        durations = duration_options(struct)  # type: ignore[arg-type]  # Every class is hashable.
+        tables[name] = table.model_copy(update={"options": valid_options})
+        tables[name].remember_durations(durations & set(valid_options))
+    return tables
+
+
+def _check_inherited_options(
+    experiment: Experiment, selection: Selection, tables: Mapping[str, TableWithOptions], diagnostics: Diagnostics
 ) -> None:
-    """Check that the pattern has as many accounts or items as the workload needs."""
+    """Check that the pattern has as many accounts or items as the workload needs.
+
+    Some options exist in both tables. Clients of a bank with 10 `accounts` may use 5 of them, but not 20.
+    """
     has_errors = any(diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
     if selection.pattern is None or selection.workload not in selection.pattern.workloads or has_errors:
         return
-    system_options = selection.pattern.options(**checked["system"].options)
-    struct = selection.options["workload"]
-    for name in struct.of_pattern:
+
+    system_options = selection.pattern.options(**tables["system"].options)
+    workload_struct = selection.options["workload"]
+    for name in workload_struct.inherited_from_pattern:
         available = getattr(system_options, name)
-        used = checked["workload"].options.get(name)
-        if used is not None and used > available:
-            diagnostics.add(
-                ("workload", "options", name), f"must be at most {available}, as system.options.{name} says."
-            )
-        elif used is None and not experiment.workload.script:
-            check_options(struct, {name: available}, ("system", "options"), diagnostics)
+        requested = tables["workload"].options.get(name)
+        if requested is not None and requested > available:
+            problem = f"must be at most {available}, as system.options.{name} says."
+            diagnostics.add(("workload", "options", name), problem)
+        elif requested is None and not experiment.workload.script:
+            # The workload takes the pattern's value, so that must be valid for the workload too.
+            check_options(workload_struct, {name: available}, ("system", "options"), diagnostics)
 
 
-def _check_ranges(experiment: Experiment, selection: Selection, diagnostics: Diagnostics) -> None:
+def _check_min_max_options(experiment: Experiment, selection: Selection, diagnostics: Diagnostics) -> None:
     """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
-    names = durations(selection.pattern.options) if selection.pattern else frozenset()
-    for high in sorted(names):
-        low = high.removesuffix("_max") + "_min"
-        if not high.endswith("_max") or low not in names:
+    if selection.pattern is None:
+        return
+    names = duration_options(selection.pattern.options)
+    for max_name in sorted(names):
+        min_name = max_name.removesuffix("_max") + "_min"
+        if not max_name.endswith("_max") or min_name not in names:
             continue
         lengths = Timeouts(experiment, selection.pattern).lengths
-        if lengths[low] > lengths[high]:
-            values = f"{duration_text(lengths[low])} and {duration_text(lengths[high])}"
-            path = ("system", "options", high if high in experiment.system.options else low)
-            diagnostics.add(path, f"{low} must not be above {high}, but they are {values}.")
-
-
-def _with_checked_options(table: Configured, selection: Selection, name: str, diagnostics: Diagnostics) -> Configured:
-    """Return the table `name` with only its valid options, and their durations in seconds."""
-    struct = selection.options[name]
-    checked = check_options(struct, table.options, (name, "options"), diagnostics)
-    configured = table.model_copy(update={"options": checked})
-    times = durations(struct)  # type: ignore[arg-type]  # Every class is hashable.
-    configured.remember_durations(times & set(checked))
-    return configured
+        if lengths[min_name] > lengths[max_name]:
+            name_in_file = max_name if max_name in experiment.system.options else min_name
+            values = f"{duration_text(lengths[min_name])} and {duration_text(lengths[max_name])}"
+            problem = f"{min_name} must not be above {max_name}, but they are {values}."
+            diagnostics.add(("system", "options", name_in_file), problem)

@@ -1,5 +1,17 @@
 """The tables and keys of an experiment file, as pydantic models. `Experiment`, at the end, is the root.
 
+The sections below follow a file: latencies, `[system]`, `[network]` and `[disk]`, `[workload]`, `[[faults]]`, and
+`[expect]`. Each class is one TOML table, and each field one key.
+
+A system is one of four things. A *pattern* is a protocol that chaosctl runs itself, such as Raft. A `command` is the
+user's own node, which exchanges JSON messages. A *service* is a program or server that clients reach over the network.
+An *application* is several named services, or a service whose operations have *effects*, such as a row in a table.
+
+The times at the top of a file divide a run like this:
+
+    | `duration`          | `grace`       | up to `recovery_timeout` | `settle` |             |
+    | workload and faults | workload only | until all nodes serve    | idle     | final reads |
+
 Users read the docstrings of these classes and fields in docs/reference.md and the JSON Schema. Durations are in
 seconds. Faults and latencies are not pydantic unions: tables.py selects the subclass by `kind` or `distribution`, which
 gives better error messages.
@@ -11,14 +23,17 @@ from typing import Annotated, Any, ClassVar, Literal
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
 from chaosctl.experiment.subject import APPLICATION_TEXT, service_text, system_text
-from chaosctl.experiment.values import Duration, Moment, Range, duration_text
-from chaosctl.registry import OwnCode, is_own_file
+from chaosctl.experiment.values import Duration, DurationRange, Range, duration_text
+from chaosctl.user_code import UserCode, is_user_file
 
 
 class Table(BaseModel):
     """An immutable table of the file. Unknown keys are rejected, and values are not coerced."""
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, allow_inf_nan=False, defer_build=True)
+
+
+# Distributions of latency, for `[network]` and for faults that delay messages.
 
 
 class Latency(Table):
@@ -104,7 +119,10 @@ DISTRIBUTIONS: dict[str, type[Latency]] = {
 }
 
 
-class Configured(Table):
+# `[system]`: a pattern, the user's node, or services with the HTTP requests that clients send to them.
+
+
+class TableWithOptions(Table):
     """A table with options, which its pattern or workload declares; load.py turns their durations into seconds."""
 
     options: dict[str, Any] = {}
@@ -125,7 +143,10 @@ def _with_unit(value: object) -> object:
     return duration_text(value) if isinstance(value, float) else value
 
 
-class Request(Table):
+HTTP_METHODS = ("get", "put", "post", "delete", "patch")
+
+
+class RequestTable(Table):
     """How an operation becomes an HTTP request, such as `{ get = "/kv/{key}", missing = 404 }`.
 
     Needs one of `get`, `put`, `post`, `delete` and `patch`. Path, body and headers may contain the operation's fields,
@@ -159,13 +180,10 @@ class Request(Table):
 
     def methods(self) -> dict[str, str]:
         """Return the path of each method that the file names; a checked request has one."""
-        return {method: path for method in METHODS if (path := getattr(self, method)) is not None}
+        return {method: path for method in HTTP_METHODS if (path := getattr(self, method)) is not None}
 
 
-METHODS = ("get", "put", "post", "delete", "patch")
-
-
-class Action(Request):
+class OperationTable(RequestTable):
     """An operation that clients send: one request, under its name in `operations`.
 
     With `[expect.effects]`, it may have any name. Its effects appear under `{id}`, a new UUID. If the application
@@ -185,11 +203,11 @@ class Action(Request):
     """With effects: how often a client repeats a failed request, with the same `{id}`, at the next replica."""
 
 
-LONE_SERVICE = "service"
+SINGLE_SERVICE_NAME = "service"
 """The name of the service in `[system.service]`."""
 
 
-class Service(Table):
+class ServiceTable(Table):
     """Your program, or a server: how its nodes start, and how clients use them.
 
     `[system.service]` is the short form for a single one. In `[system.services]`, each name is a target for faults.
@@ -230,7 +248,7 @@ class Service(Table):
     Beside other services, a server for them: `postgresql`, `mariadb`, `redis` or `rabbitmq`."""
     options: dict[str, Any] = {}
     """With `kind`: its options."""
-    operations: dict[str, Action] = {}
+    operations: dict[str, OperationTable] = {}
     """The requests that clients send, by name."""
     environment: dict[str, str] = {}
     """More environment variables of the program."""
@@ -238,11 +256,11 @@ class Service(Table):
     """Form of each address in `{peers:8080}` and `{members:8080}`, such as `"{name}=http://{address}"`."""
     headers: dict[str, str] = {}
     """Headers of every request. One with a field, such as `{value}`, is sent with the operations that have it."""
-    setup: list[Request] = []
+    setup: list[RequestTable] = []
     """Sent in order to the first node when it first starts, such as a sign-up. Status 401 or 403 causes a `login`."""
-    login: Request | None = None
+    login: RequestTable | None = None
     """Sent to each node before its first operation, and after a status 401. Its `answer` becomes `{token}`."""
-    leader: Request | None = None
+    leader: RequestTable | None = None
     """A request that succeeds only at the leader, for `target = "leader"`. Its `answer` is the term, if any."""
     ca_file: str | None = None
     """For HTTPS: a PEM file with the certificates to trust. Default: those of this machine."""
@@ -261,16 +279,16 @@ class Service(Table):
         return service_text(self.start, self.endpoints, self.kind)
 
 
-class System(Configured):
+class SystemTable(TableWithOptions):
     """What is tested: a built-in pattern, your own node or your own service."""
 
     pattern: str | None = None
     """A built-in pattern (`chaosctl list patterns`), or your own, such as `chain.py`."""
     command: list[str] | None = None
     """Your own node: program and arguments, without a shell."""
-    service: Service | None = None
+    service: ServiceTable | None = None
     """Your own service, in `[system.service]`."""
-    services: dict[str, Service] = {}
+    services: dict[str, ServiceTable] = {}
     """Your own application: its programs, databases and brokers, by name."""
     environment: dict[str, str] = {}
     """Environment variables of the programs of all services."""
@@ -298,13 +316,13 @@ class System(Configured):
         return self.pattern or f"your node {' '.join(self.command or ())}".strip()
 
     @property
-    def is_yours(self) -> bool:
+    def is_external(self) -> bool:
         """Whether the nodes are external programs and not a built-in pattern."""
         return self.command is not None or self.has_services
 
     @property
     def has_services(self) -> bool:
-        """Whether each node runs beside an adapter: there is one service, or an application of several."""
+        """Whether the file has `[system.service]` or `[system.services]`."""
         return self.service is not None or bool(self.services)
 
     @property
@@ -314,15 +332,19 @@ class System(Configured):
 
     @property
     def start_timeout(self) -> float:
-        """Seconds that a node may need to become ready, including the `once` programs that it waits for."""
+        """Seconds that a node may need to become ready, including the `once` programs that it waits for.
+
+        Those programs run one after the other, so their timeouts add up. The nodes then start together, so only the
+        longest timeout counts.
+        """
         services = self.all_services().values()
         once_s = sum(service.start_timeout for service in services if service.once)
         return once_s + max((service.start_timeout for service in services), default=0)
 
-    def all_services(self) -> dict[str, Service]:
+    def all_services(self) -> dict[str, ServiceTable]:
         """Return the services by name, whichever form the file uses."""
         if self.service and not self.services:
-            return {LONE_SERVICE: self.service}
+            return {SINGLE_SERVICE_NAME: self.service}
         return self.services
 
     def path_of(self, service: str) -> tuple[str, ...]:
@@ -330,11 +352,11 @@ class System(Configured):
         return ("system", "services", service) if self.services else ("system", "service")
 
     def servers(self) -> dict[str, str]:
-        """Return the kind of each server that the programs use. A lone `kind` is itself under test instead."""
+        """Return the kind of each database and broker in `[system.services]`, by its name."""
         return {name: service.kind for name, service in self.services.items() if service.kind}
 
-    def serving(self) -> list[str]:
-        """Return the services that clients talk to."""
+    def client_facing_services(self) -> list[str]:
+        """Return the services that clients talk to: those with operations, or the single service in any case."""
         return [name for name, service in self.all_services().items() if service.operations or service is self.service]
 
     def replicas(self) -> dict[str, list[str]]:
@@ -350,9 +372,9 @@ class System(Configured):
             nodes_by_service[name] = numbered if count > 1 else [name]
         return nodes_by_service
 
-    def operations(self) -> dict[str, Action]:
+    def operations(self) -> dict[str, OperationTable]:
         """Return the operations of all services."""
-        operations: dict[str, Action] = {}
+        operations: dict[str, OperationTable] = {}
         for service in self.all_services().values():
             operations |= service.operations
         return operations
@@ -366,7 +388,12 @@ class System(Configured):
         """Return n1..nN, or the names that the file gives."""
         if self.services:
             return [node for nodes in self.replicas().values() for node in nodes]
-        return [f"n{i + 1}" for i in range(self.nodes)] if isinstance(self.nodes, int) else list(self.nodes)
+        if isinstance(self.nodes, int):
+            return [f"n{number}" for number in range(1, self.nodes + 1)]
+        return list(self.nodes)
+
+
+# `[network]` and `[disk]`.
 
 
 def is_client(name: str) -> bool:
@@ -398,12 +425,17 @@ class LinkRule(Table):
     """Share that arrives twice, 0 to 1."""
 
     @property
-    def is_of_clients(self) -> bool:
-        """Whether the rule names clients or a message type. For a service, both select client traffic."""
-        return self.message is not None or any(means_clients(word or "") for word in (self.source, self.dest))
+    def selects_clients(self) -> bool:
+        """Whether the rule applies to the requests of clients, if the system is a service.
+
+        A message type implies that, because chaosctl knows no types of the messages between the nodes of a service.
+        """
+        if self.message is not None:
+            return True
+        return any(word is not None and means_clients(word) for word in (self.source, self.dest))
 
 
-class Network(Table):
+class NetworkTable(Table):
     """The network between nodes, and between clients and nodes."""
 
     latency: Latency = Constant.model_construct(mean=0.001)
@@ -416,11 +448,14 @@ class Network(Table):
     """Rules for single links."""
 
 
-class Disk(Table):
+class DiskTable(Table):
     """The disks of the nodes."""
 
     sync: Duration = 0.0
     """Time that each sync takes. On real processes, this comes on top of the real disk."""
+
+
+# `[workload]`, and the triggers that its script shares with faults.
 
 
 class When(Table):
@@ -448,7 +483,7 @@ class When(Table):
     """Chance of each match to count, above 0, at most 1."""
 
 
-class Step(Table):
+class ScriptStep(Table):
     """One operation of a scripted workload."""
 
     at: Duration | None = None
@@ -464,12 +499,13 @@ class Step(Table):
 
 
 MIN_DEFAULT_CLIENTS = 5
+"""Without `clients`, this number is rounded up until every node has equally many: three nodes get six."""
 
 CLIENT_TIMEOUT_S = 1.0
 """The default timeout of clients on a local network."""
 
 
-class Workload(Configured):
+class WorkloadTable(TableWithOptions):
     """What the clients do. With a script, they do only that."""
 
     kind: str | None = None
@@ -489,7 +525,7 @@ class Workload(Configured):
     on a slow network."""
     hang_up: bool = False
     """Clients notice at once that their node was killed, as with a broken connection. Default for services: true."""
-    script: list[Step] = []
+    script: list[ScriptStep] = []
     """Operations to send, one by one."""
     _default_timeout: float = PrivateAttr(CLIENT_TIMEOUT_S)
 
@@ -498,7 +534,7 @@ class Workload(Configured):
         """Seconds that a client waits for an answer."""
         return self._default_timeout if self.given_timeout is None else self.given_timeout
 
-    def for_network(self, timeout_factor: int) -> "Workload":
+    def for_network(self, timeout_factor: int) -> "WorkloadTable":
         """Return a copy whose default timeout is longer by this factor."""
         copy = self.model_copy()
         copy._default_timeout = timeout_factor * CLIENT_TIMEOUT_S
@@ -510,6 +546,9 @@ class Workload(Configured):
             return self.clients
         clients_per_node = math.ceil(MIN_DEFAULT_CLIENTS / nodes)
         return min(clients_per_node * nodes, self.max_clients)
+
+
+# `[[faults]]`. The subclass for each kind is in the package `faults`.
 
 
 class Match(Table):
@@ -535,7 +574,7 @@ class FaultTable(Table):
     Without `at`, `when` and `after`, the fault starts at time 0.
     """
 
-    can_aim: ClassVar[bool] = False
+    can_hit_one_message: ClassVar[bool] = False
     """Whether it can affect a single message inside a TCP stream."""
     is_instant: ClassVar[bool] = False
     """Whether it ends as soon as it is applied."""
@@ -544,11 +583,11 @@ class FaultTable(Table):
     """Name for reports and for `after`."""
     kind: str
     """Kind of fault: `chaosctl list faults`."""
-    at: Moment | None = None
+    at: DurationRange | None = None
     """Start time, or a range such as `{ random = ["1s", "2s"] }`. With `after`: time since that fault ended."""
-    every: Moment | None = None
+    every: DurationRange | None = None
     """Repeats the fault at this interval."""
-    duration: Moment | None = None
+    duration: DurationRange | None = None
     """How long it lasts. Default: until all faults end."""
     count: int | None = Field(None, ge=1)
     """Maximum number of repetitions."""
@@ -561,12 +600,15 @@ class FaultTable(Table):
     target: str | list[str] | None = None
     """Affected nodes: names, a role, `leader`, `random`, `minority`, `all`."""
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""
         return ("node",)
 
-    def needs_pattern(self) -> str:
-        """Return the key whose value works only with built-in patterns, or "" if there is none."""
+    def pattern_only_key(self) -> str:
+        """Return the key whose value works only with built-in patterns, or "" if there is none.
+
+        Validation reports an error at that key if the system is not a pattern.
+        """
         return ""
 
     def selects_only_its_trigger(self) -> bool:
@@ -574,7 +616,11 @@ class FaultTable(Table):
         return False
 
     def ends_after(self) -> Range | None:
-        """Return the maximum length, counted from the actual start. `duration` counts from the scheduled start."""
+        """Return the length that a key of this kind sets, such as a crash's `restart_after`, or None.
+
+        This length counts from the moment at which the fault was applied, while `duration` counts from the time for
+        which it was scheduled.
+        """
         return None
 
     def length(self) -> Range | None:
@@ -583,7 +629,7 @@ class FaultTable(Table):
             return Range(0.0, 0.0)
         return self.ends_after() or self.duration
 
-    def lasts(self) -> Range | None:
+    def total_length(self) -> Range | None:
         """Return the time from the first start to the last end, or None if it lasts until the workload ends."""
         length = self.length()
         if length is None or self.every is None:
@@ -592,6 +638,13 @@ class FaultTable(Table):
             return None
         repeats = self.count - 1
         return Range(repeats * self.every.low + length.low, repeats * self.every.high + length.high)
+
+
+# `[expect]`.
+
+
+SIDES = ("majority", "minority")
+"""The two sides of a partition, which the `side` of a threshold can select."""
 
 
 class Threshold(Table):
@@ -616,7 +669,7 @@ class Threshold(Table):
 QUERY_SOURCES = ("sql", "redis", "queue", "get", "command")
 
 
-class Query(Table):
+class QueryTable(Table):
     """Reads from an application, with one of `sql`, `redis`, `queue`, `get` and `command`."""
 
     sql: str | None = None
@@ -639,7 +692,7 @@ class Query(Table):
         return {key: source for key in QUERY_SOURCES if (source := getattr(self, key)) is not None}
 
 
-class EffectQuery(Query):
+class EffectQuery(QueryTable):
     """An effect is a query that lists the ID of an operation each time that the effect has happened.
 
     A query in `[expect.pending]` returns one number instead, and has no `times` and no `operation`.
@@ -651,7 +704,7 @@ class EffectQuery(Query):
     """The operation that has this effect. Default: all."""
 
 
-class Expect(Table):
+class ExpectTable(Table):
     """The expected result. It decides about the exit code."""
 
     verdict: Literal["pass", "fail", "unknown"] = "pass"
@@ -666,7 +719,7 @@ class Expect(Table):
     """For an application: what each acknowledged operation must cause, by name."""
     outcomes: dict[str, list[str]] = {}
     """Alternative sets of effects, such as `refunded = ["payment", "refund"]`. Default: one set of all effects."""
-    pending: dict[str, Query] = {}
+    pending: dict[str, QueryTable] = {}
     """Queries that count all unfinished work. If they stay at 0 for the `settle` time, a missing effect is lost."""
     deadline: Duration | None = Field(None, gt=0)
     """Time after the end of the workload at which a missing effect is lost, even if work is pending."""
@@ -687,6 +740,9 @@ class Expect(Table):
     def promises(self) -> tuple[str, ...]:
         """The names in `promise`."""
         return (self.promise,) if isinstance(self.promise, str) else tuple(self.promise)
+
+
+# The root.
 
 
 class Experiment(Table):
@@ -718,28 +774,28 @@ class Experiment(Table):
     """Changes to the file in `application`, as for `--set`."""
     code_folder: str | None = None
     """Where files such as `chain.py` are. Default: beside this file, which also comes before an absolute path."""
-    system: System
+    system: SystemTable
     """What is tested."""
-    network: Network = Network.model_construct()
+    network: NetworkTable = NetworkTable.model_construct()
     """Latency and loss."""
-    disk: Disk = Disk.model_construct()
+    disk: DiskTable = DiskTable.model_construct()
     """Speed of disks."""
-    workload: Workload = Workload.model_construct()
+    workload: WorkloadTable = WorkloadTable.model_construct()
     """What clients do."""
     faults: list[FaultTable] = Field([], max_length=500)
     """What goes wrong, and when."""
-    expect: Expect = Expect.model_construct()
+    expect: ExpectTable = ExpectTable.model_construct()
     """The expected result."""
     swarm: dict[str, Annotated[list[Any], Field(min_length=1)]] = {}
     """Keys with lists of values, such as `"system.nodes" = [3, 5]`. Each seed of `sweep --swarm` picks one of each."""
-    _code: OwnCode = PrivateAttr(OwnCode())
+    _code: UserCode = PrivateAttr(UserCode())
 
     @property
-    def code(self) -> OwnCode:
+    def code(self) -> UserCode:
         """The user's Python files, as they were when the experiment was loaded."""
         return self._code
 
-    def with_code(self, code: OwnCode) -> "Experiment":
+    def with_code(self, code: UserCode) -> "Experiment":
         """Return a copy that uses these files."""
         copy = self.model_copy(update={"code_folder": str(code.folder) if code else None})
         copy._code = code
@@ -749,7 +805,7 @@ class Experiment(Table):
     def own_metrics(self) -> list[str]:
         """The names of the metrics that are files of the user."""
         names = {*self.highlight, *(threshold.metric for threshold in self.expect.thresholds)}
-        return sorted(filter(is_own_file, names))
+        return sorted(filter(is_user_file, names))
 
     @property
     def is_application(self) -> bool:
@@ -758,5 +814,8 @@ class Experiment(Table):
 
     @property
     def has_trials(self) -> bool:
-        """Whether each fault hits a single request to an otherwise idle application."""
+        """Whether each fault is a *trial*: it hits a single request to an otherwise idle application.
+
+        No key says so directly. A file with `application` gets these three settings (trial_file.py).
+        """
         return bool(self.expect.effects) and self.stepwise and self.workload.rate == 0

@@ -1,7 +1,10 @@
 """Finds the Python files that an experiment names, such as `pattern = "chain.py"`.
 
-Names stay as they are written, so verdicts and baselines are equal in every checkout. Only the key `code_folder` of a
-loaded experiment says where the files are.
+The loader first calls `read_own_code`, which reads the files. It then calls `with_own_names`, which adds them to the
+catalogue of valid names, so that validation accepts "chain.py" as it accepts "raft".
+
+The name stays "chain.py", and does not become an absolute path. Results contain these names, and results from different
+checkouts must be comparable. Only the key `code_folder` of a loaded experiment says where the files are.
 """
 
 import os
@@ -11,10 +14,10 @@ from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.suggestions import nearest, unknown
+from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import TomlTable, children
-from chaosctl.registry import OwnCode, is_own_file
+from chaosctl.user_code import UserCode, is_user_file
 
 NO_FILE = "<text>"
 """The file name of an experiment that was given as text."""
@@ -29,25 +32,26 @@ SYSTEM_KEYS = ("system.service.kind",)
 ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEYS, *SYSTEM_KEYS, "swarm.*.*")
 
 
-def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> OwnCode:
+def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
     """Read the files that the raw TOML names, and set its `code_folder`. Raises BadInput if one is missing."""
     names = _files_at(data, ALL_KEYS)
     if not names:
-        return OwnCode()
+        return UserCode()
     folder = _code_folder(data, diagnostics.file, list(names.values()))
     data["code_folder"] = str(folder)
 
-    # An adapter gets the `kind` of its system but not `code_folder`, so that name must be absolute.
+    # The file of a system is the exception. The adapter, a separate process beside each node, loads it. The adapter
+    # gets only the `kind` and not `code_folder`, so this name must be absolute.
     for key, name in _files_at(data, SYSTEM_KEYS).items():
         file = folder / name if os.path.isfile(folder / name) else Path(name)
         names[key] = str(file.absolute())
         data["system"]["service"]["kind"] = names[key]
 
-    code = OwnCode.read(folder, names.values())
+    code = UserCode.read(folder, names.values())
     for key, name in names.items():
         if not code.has(name):
-            near = nearest(name, [file.name for file in folder.glob("*.py")])
-            hint = f' Did you mean "{near}"?' if near else ""
+            closest = nearest_name(name, [file.name for file in folder.glob("*.py")])
+            hint = f' Did you mean "{closest}"?' if closest else ""
             diagnostics.add(key, f"no such file: {folder / name}.{hint}")
     diagnostics.raise_if_any()
     return code
@@ -60,13 +64,15 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
     for key, name in patterns.items():
         for problem in _declaration_errors(name, catalogue):
             diagnostics.add(key, f"{name}: {problem}")
-        checks += filter(is_own_file, catalogue.pattern(name).checks)
+        checks += filter(is_user_file, catalogue.pattern(name).checks)
     diagnostics.raise_if_any()
+
     for name in checks:
         catalogue.check(name)  # Report its errors now, and not after the run.
 
     metrics = catalogue.metrics()
     if own_metrics := _files_at(data, METRIC_KEYS):
+        # The catalogue's mapping can look up a user's file, but does not list it. A plain dict lists these too.
         metrics = {name: metrics[name] for name in (*metrics, *own_metrics.values())}
     return replace(
         catalogue,
@@ -85,24 +91,26 @@ def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
     yield from _name_errors("check", pattern.checks, catalogue.checks)
 
 
-def _name_errors(noun: str, names: object, known: Sequence[str]) -> Iterator[str]:
+def _name_errors(noun: str, names: object, known_names: Sequence[str]) -> Iterator[str]:
+    """Yield the errors in one declaration. `names` comes from the user's code, so it may have any type."""
     if not names or not isinstance(names, tuple | list):
-        yield f'`{noun}s` must be a tuple of at least one name, such as ("{known[0]}",).'
+        yield f'`{noun}s` must be a tuple of at least one name, such as ("{known_names[0]}",).'
         return
     for name in names:
-        if name not in known and not is_own_file(name):
-            yield unknown(noun, name, known)
+        if name not in known_names and not is_user_file(name):
+            yield unknown_name_text(noun, name, known_names)
 
 
 def _code_folder(data: TomlTable, file: str, names: Sequence[str]) -> Path:
     """Return the absolute folder of the files."""
-    given = Path(str(data.get("code_folder", ".")))
-    beside = Path(file).parent.resolve()
-    if not given.is_absolute():
-        return (beside / given).resolve()
-    # A counterexample that was copied into a repository must test that checkout, and not the one where it was found.
-    is_beside = file != NO_FILE and all(os.path.isfile(beside / name) for name in names)
-    return beside if is_beside else given
+    declared_folder = Path(str(data.get("code_folder", ".")))
+    experiment_folder = Path(file).parent.resolve()
+    if not declared_folder.is_absolute():
+        return (experiment_folder / declared_folder).resolve()
+    # chaosctl writes an absolute folder into the experiments that it saves. A user may copy such a file into another
+    # checkout, as a regression test. It must then test the code beside it, and not the code at the old path.
+    are_files_beside = file != NO_FILE and all(os.path.isfile(experiment_folder / name) for name in names)
+    return experiment_folder if are_files_beside else declared_folder
 
 
 def _files_at(data: TomlTable, keys: Sequence[str]) -> dict[KeyPath, str]:
@@ -110,7 +118,7 @@ def _files_at(data: TomlTable, keys: Sequence[str]) -> dict[KeyPath, str]:
     files: dict[KeyPath, str] = {}
     for key in keys:
         values = _values_at(data, key.split("."), path=())
-        files |= {path: value for path, value in values if is_own_file(value)}
+        files |= {path: value for path, value in values if is_user_file(value)}
     return files
 
 
@@ -119,7 +127,7 @@ def _values_at(value: object, parts: Sequence[str], path: KeyPath) -> Iterator[t
     if not parts:
         yield path, value
         return
-    wanted, *rest = parts
+    key_pattern, *rest = parts
     for key, child in children(value):
-        if wanted in ("*", key):
+        if key_pattern in ("*", key):
             yield from _values_at(child, rest, (*path, key))

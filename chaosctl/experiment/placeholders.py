@@ -1,6 +1,11 @@
 """Placeholders in `[system.service]`: `{data}`, `{listen:8080}`, `{key}` or `{value|base64}`.
 
-`{{word}}` stands for the text `{word}`. Every adapter imports this module, so it imports little.
+The commands and HTTP requests of a service are *templates*: TOML values whose strings may hold placeholders. The
+validation looks for unknown ones. The *adapter*, a process that starts a node and sends it requests, fills them in:
+
+    fill({"path": "/kv/{key}", "body": "{value}"}, {"key": 7, "value": 3}) == {"path": "/kv/7", "body": 3}
+
+`{{word}}` stands for the text `{word}`. Every adapter process imports this module, so it must stay quick to import.
 """
 
 import json
@@ -9,18 +14,19 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-Values = Mapping[str, object]
+PlaceholderValues = Mapping[str, object]
 """The value of each placeholder by its name, such as "key" or "listen:8080"."""
 
-WITH_PORT = ("listen", "port", "self", "peer", "peers", "members")
+ADDRESS_WORDS = ("listen", "port", "self", "peer", "peers", "members")
 """The addresses of a node and its peers. They need a port, as in `{listen:8080}`."""
 
-WITHOUT_PORT = ("data", "name", "number")
+PROPERTY_WORDS = ("data", "name", "number")
 """The other properties of a node."""
 
 BASE64 = "base64"
+"""`{value|base64}` is the value in Base64."""
 
-PORT = "port"
+PORT_ONLY = "port"
 """`{db:5432|port}` is an address without its host."""
 
 _PLACEHOLDER = re.compile(
@@ -32,7 +38,10 @@ _PLACEHOLDER = re.compile(
 
 
 def placeholders(template: object) -> Iterator[re.Match[str]]:
-    """Yield the placeholders in a TOML value. Their groups are `word`, `port`, both as `name`, and `encoding`."""
+    """Yield the placeholders in a TOML value, as matches with four groups.
+
+    In `{db:5432|port}`, `word` is "db", `port` is "5432", `name` is "db:5432", and `encoding` is "port".
+    """
     if isinstance(template, str):
         yield from (match for match in _PLACEHOLDER.finditer(template) if match["name"])
     elif isinstance(template, dict | list):
@@ -41,18 +50,21 @@ def placeholders(template: object) -> Iterator[re.Match[str]]:
             yield from placeholders(item)
 
 
-def fill_text(template: str, values: Values, escape: Callable[[str], str] = str) -> str:
+def fill_text(template: str, values: PlaceholderValues, escape: Callable[[str], str] = str) -> str:
     """Return a text with the values in place of their placeholders. A placeholder without a value stays.
 
     `escape` is applied to each value, for example to quote it for a URL.
     """
 
     def replace(match: re.Match[str]) -> str:
+        if match["escaped"]:
+            return match["escaped"]
         if match["name"] not in values:
-            return match["escaped"] or match[0]
+            return match[0]
         text = as_text(values[match["name"]])
-        if match["encoding"] == PORT:
-            return text.rpartition(":")[2]
+        if match["encoding"] == PORT_ONLY:
+            _host, _, port = text.rpartition(":")
+            return port
         if match["encoding"]:
             text = b64encode(text.encode()).decode()
         return escape(text)
@@ -60,7 +72,7 @@ def fill_text(template: str, values: Values, escape: Callable[[str], str] = str)
     return _PLACEHOLDER.sub(replace, template)
 
 
-def fill(template: Any, values: Values) -> Any:
+def fill(template: Any, values: PlaceholderValues) -> Any:
     """Return a TOML value with its placeholders filled in. One that stands alone keeps the type of its value."""
     if isinstance(template, dict):
         return {key: fill(item, values) for key, item in template.items()}
@@ -68,21 +80,24 @@ def fill(template: Any, values: Values) -> Any:
         return [fill(item, values) for item in template]
     if not isinstance(template, str):
         return template
-    return values[template[1:-1]] if stands_alone(template, values) else fill_text(template, values)
+    if stands_alone(template, values):
+        name = template[1:-1]
+        return values[name]
+    return fill_text(template, values)
 
 
 def as_literal(text: str) -> str:
-    """Return the template that stands for exactly this text."""
+    """Return the template that stands for exactly this text: "{key}" becomes "{{key}}"."""
     return re.sub(r"\{[\w:|]+\}", r"{\g<0>}", text)
 
 
-def stands_alone(template: str, values: Values) -> bool:
+def stands_alone(template: str, values: PlaceholderValues) -> bool:
     """Return whether a text is one placeholder without an encoding, and nothing else."""
     return template.startswith("{") and template.endswith("}") and template[1:-1] in values
 
 
 def as_text(value: object) -> str:
     """Return a text as it is, and any other value as JSON."""
-    if type(value) is int:  # Most keys and values are, and json.dumps is slow to start.
+    if type(value) is int:  # A shortcut for the most common case: json.dumps is much slower.
         return str(value)
     return value if isinstance(value, str) else json.dumps(value)

@@ -1,6 +1,10 @@
 """The weaker guarantees that a service can declare in `expect.promise`, and the checks that follow from them.
 
-By default, a service must return current data, keep it through crashes, and deliver each message once.
+By default, a service must return current data, keep it through crashes, and deliver each message once. A promise
+relaxes one of these demands. With `promise = "eventual"`, a key-value store may return old values for a while, so it
+gets the check "eventual-reads" in place of "linearizable".
+
+The promises "no-fsync" and "no-durability" change no checks. They remove some default faults (default_plan.py).
 """
 
 from collections.abc import Collection
@@ -29,7 +33,11 @@ def promises_for(workload: str) -> list[str]:
 
 
 def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:
-    """Return the checks for a service with these promises, or () if the workload's default checks apply."""
+    """Return the checks for a service with these promises, or () if the workload's default checks apply.
+
+    The default check of "key-value" is strict, so a promise replaces it by a weaker one. The default checks of counters
+    and queues already allow stale reads and duplicates. So there the absence of the promise adds a stricter check.
+    """
     match workload:
         case "key-value" if "eventual" in promises:
             return ("eventual-reads",)

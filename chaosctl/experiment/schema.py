@@ -13,37 +13,53 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.docstrings import key_docstrings
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
-    Action,
-    Disk,
+    DiskTable,
     EffectQuery,
-    Expect,
+    ExpectTable,
     Experiment,
     FaultTable,
     Latency,
     LinkRule,
     Match,
-    Network,
-    Query,
-    Request,
-    Service,
-    Step,
-    System,
+    NetworkTable,
+    OperationTable,
+    QueryTable,
+    RequestTable,
+    ScriptStep,
+    ServiceTable,
+    SystemTable,
     Threshold,
     When,
-    Workload,
+    WorkloadTable,
 )
 from chaosctl.experiment.values import Duration
 
 Schema = dict[str, Any]
 """A JSON Schema, or a part of one."""
 
-REFERENCE = "#/$defs/{model}"
+REFERENCE_TEMPLATE = "#/$defs/{model}"
 
-TABLES = (System, Service, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
-APPLICATION_TABLES = (Action, Query, EffectQuery)
+TABLES = (
+    SystemTable,
+    ServiceTable,
+    RequestTable,
+    NetworkTable,
+    LinkRule,
+    DiskTable,
+    WorkloadTable,
+    ScriptStep,
+    When,
+    Match,
+    ExpectTable,
+    Threshold,
+)
+"""The nested tables of a file, except for faults, latencies and those of an application."""
 
-OWN_FILE = {"type": "string", "pattern": r"\.py$"}
-OWN_FAULT = {"type": "object", "properties": {"kind": OWN_FILE}, "required": ["kind"]}
+APPLICATION_TABLES = (OperationTable, QueryTable, EffectQuery)
+
+# In place of a built-in name, a file may name one of the user's Python files. Such a fault may have any keys.
+OWN_FILE_SCHEMA = {"type": "string", "pattern": r"\.py$"}
+OWN_FAULT_SCHEMA = {"type": "object", "properties": {"kind": OWN_FILE_SCHEMA}, "required": ["kind"]}
 
 
 def schema(catalogue: Catalogue) -> Schema:
@@ -51,25 +67,25 @@ def schema(catalogue: Catalogue) -> Schema:
     faults = {name: catalogue.fault(name) for name in catalogue.faults}
     models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
     models += [Latency, *DISTRIBUTIONS.values()]
-    definitions, name_of = _generate(models)
+    definitions, name_of = _generate_definitions(models)
 
-    # Faults and latencies become tagged unions.
-    for name, model in faults.items():
-        _require_tag(definitions[name_of[model]], "kind", name)
+    # The model declares only the base classes of faults and latencies, so pydantic knows no alternatives. We replace
+    # each base class by the union of its subclasses. An editor picks the subclass by its `kind` or `distribution`.
+    for kind, fault in faults.items():
+        _require_tag(definitions[name_of[fault]], "kind", kind)
     for name, distribution in DISTRIBUTIONS.items():
         _require_tag(definitions[name_of[distribution]], "distribution", name)
     fault_names = [name_of[model] for model in faults.values()]
     latency_names = [name_of[model] for model in DISTRIBUTIONS.values()]
-    definitions[name_of[FaultTable]] = _one_of(fault_names, or_else=OWN_FAULT)
+    definitions[name_of[FaultTable]] = _one_of(fault_names, or_else=OWN_FAULT_SCHEMA)
     definitions[name_of[Latency]] = _one_of(latency_names, or_else=TypeAdapter(Duration).json_schema())
 
+    # Editors offer the valid names, and show the docstring of each key.
     _add_valid_values({model: definitions[name_of[model]]["properties"] for model in TABLES}, catalogue)
-    for table, name in name_of.items():
-        if properties := definitions[name].get("properties"):  # Unions have none.
-            for key, text in key_docstrings(table).items():
-                properties[key]["description"] = text
+    for model, name in name_of.items():
+        _add_descriptions(definitions[name], model)
 
-    experiment = definitions.pop(name_of[Experiment])
+    experiment = definitions.pop(name_of[Experiment])  # The root is the schema itself, and not one of its `$defs`.
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "chaosctl experiment",
@@ -78,28 +94,35 @@ def schema(catalogue: Catalogue) -> Schema:
     }
 
 
-def _generate(models: list[type[BaseModel]]) -> tuple[dict[str, Schema], dict[type[BaseModel], str]]:
+def _generate_definitions(models: list[type[BaseModel]]) -> tuple[dict[str, Schema], dict[type[BaseModel], str]]:
     """Return pydantic's definitions by name, and the name that it gave to each model."""
     inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
-    references, generated = models_json_schema(inputs, ref_template=REFERENCE)
+    references, generated = models_json_schema(inputs, ref_template=REFERENCE_TEMPLATE)
     names = {model: references[model, mode]["$ref"].removeprefix("#/$defs/") for model, mode in inputs}
     return _without_defaults(generated["$defs"]), names
 
 
 def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Catalogue) -> None:
     """Let editors offer the catalogue's names where the model accepts any string, and allow units in thresholds."""
-    properties[System]["pattern"] = _name_or_file(catalogue.patterns)
-    properties[Workload]["kind"] = _name_or_file(catalogue.workloads)
+    properties[SystemTable]["pattern"] = _name_or_file(catalogue.patterns)
+    properties[WorkloadTable]["kind"] = _name_or_file(catalogue.workloads)
     properties[Threshold]["metric"] = _name_or_file(catalogue.metrics())
     for key in ("min", "max"):
         properties[Threshold][key] = {"type": ["number", "string"]}
     for key in ("checks", "violates"):
+        # Any string is valid. The enum is there so that editors offer the built-in names.
         check = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
-        properties[Expect][key] = {"type": "array", "items": check}
+        properties[ExpectTable][key] = {"type": "array", "items": check}
+
+
+def _add_descriptions(definition: Schema, model: type[BaseModel]) -> None:
+    if properties := definition.get("properties"):  # Unions have none.
+        for key, text in key_docstrings(model).items():
+            properties[key]["description"] = text
 
 
 def _name_or_file(names: Iterable[str]) -> Schema:
-    return {"anyOf": [{"enum": list(names)}, OWN_FILE]}
+    return {"anyOf": [{"enum": list(names)}, OWN_FILE_SCHEMA]}
 
 
 def _require_tag(table: Schema, key: str, value: str) -> None:
@@ -110,7 +133,7 @@ def _require_tag(table: Schema, key: str, value: str) -> None:
 
 def _one_of(names: list[str], or_else: Schema) -> Schema:
     """Return the union of the named definitions and one more schema."""
-    references = [{"$ref": REFERENCE.format(model=name)} for name in dict.fromkeys(names)]
+    references = [{"$ref": REFERENCE_TEMPLATE.format(model=name)} for name in dict.fromkeys(names)]
     return {"oneOf": [*references, or_else]}
 
 

@@ -1,5 +1,14 @@
 """Resolves the names in an experiment: nodes, clients, roles, servers, messages, events and operations.
 
+Every semantic check takes a `Scope`: the experiment, the names that it defines, and the place to report errors. For
+example, `scope.check_target("n7", path)` reports an unknown target if the system has only three nodes.
+
+What a file may name depends on its system. A *pattern* is a protocol that chaosctl runs itself, such as Raft. It
+declares its roles, messages and events, and may keep its data in *servers*: a database beside each node, or a message
+broker. Of the user's own nodes and services, chaosctl knows much less.
+
+`Selection` comes before the `Scope`: it finds the pattern and the workload, which the loader needs to read the rest.
+
 If the definition of some names is invalid, as in `nodes = "three"`, references to them are not checked. This avoids
 follow-up errors.
 """
@@ -12,23 +21,26 @@ import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.model import Experiment, System, is_client, means_clients
-from chaosctl.experiment.suggestions import misspelling, nearest, unknown
+from chaosctl.experiment.model import Experiment, SystemTable, is_client, means_clients
+from chaosctl.experiment.placement import find_serving_nodes
+from chaosctl.experiment.suggestions import find_misspelling, nearest_name, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.values import TomlTable
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
-from chaosctl.registry import is_own_file
+from chaosctl.user_code import is_user_file
 
-SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
-"""The names of Maelstrom's built-in services."""
+MAELSTROM_SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
+"""The key-value stores and the timestamp oracle that nodes can send messages to, as in Jepsen's Maelstrom."""
 
-CHOICES = ("random", "minority", "majority", "all")
+GENERIC_TARGETS = ("random", "minority", "majority", "all")
 """Targets that every system has, resolved when the fault starts."""
 
-LEADERS = ("leader", "leaders")
+LEADER_TARGETS = ("leader", "leaders")
+"""Targets that only a system has whose leader chaosctl can tell."""
 
-RESERVED = (RUNNER, *SERVICES, *CHOICES, *LEADERS, "rest", "clients")
+RESERVED_NODE_NAMES = (RUNNER, *MAELSTROM_SERVICES, *GENERIC_TARGETS, *LEADER_TARGETS, "rest", "clients")
 """Names that no node may have."""
 
 
@@ -41,10 +53,10 @@ class Selection(msgspec.Struct, frozen=True):
     pattern: Pattern | None
     workload: str | None
     options: Mapping[str, type[Any]]
-    """The options struct for the tables "system" and "workload"."""
+    """The struct that declares the options, for the tables "system" and "workload"."""
 
     @classmethod
-    def of(cls, data: Mapping[str, Any], catalogue: Catalogue) -> "Selection":
+    def of(cls, data: TomlTable, catalogue: Catalogue) -> "Selection":
         name = _selected_name(data, "system", "pattern", catalogue.patterns)
         pattern = catalogue.pattern(name) if name else None
         kind = _selected_name(data, "workload", "kind", catalogue.workloads)
@@ -52,7 +64,7 @@ class Selection(msgspec.Struct, frozen=True):
         options: dict[str, type[Any]] = {}
         if pattern:
             options["system"] = pattern.options
-            kind = kind or pattern.workloads[0]
+            kind = kind or pattern.workloads[0]  # The first workload of a pattern is its default.
         if kind:
             options["workload"] = catalogue.workload_options(kind)
         return cls(pattern, kind, options)
@@ -71,7 +83,9 @@ class Scope(msgspec.Struct, frozen=True):
     pattern: Pattern | None
     nodes: tuple[str, ...] | None
     roles: tuple[str, ...] | None
+    """The roles of a pattern, or the services of an application. Empty for the user's other systems."""
     messages: tuple[str, ...] | None
+    """The types of messages that the file may name. None for the user's own nodes, which may send any type."""
     workload: str | None
     operations: tuple[str, ...] | None
     has_leader: bool = False
@@ -90,11 +104,11 @@ class Scope(msgspec.Struct, frozen=True):
             catalogue=catalogue,
             diagnostics=diagnostics,
             pattern=pattern,
-            nodes=_nodes(system, diagnostics),
-            roles=_roles(pattern, experiment),
-            messages=_messages(pattern, system),
+            nodes=_node_names(system, diagnostics),
+            roles=_role_names(pattern, experiment),
+            messages=_message_types(pattern, system),
             workload=kind,
-            operations=_operations(system, kind, catalogue),
+            operations=_operation_names(system, kind, catalogue),
             has_leader=system_class.has_leader() if system_class else system.has_leader_request,
         )
 
@@ -118,8 +132,12 @@ class Scope(msgspec.Struct, frozen=True):
         may_be_server: bool = False,
         may_be_service: bool = False,
     ) -> None:
-        """Accept a node, a role, the leader, one of CHOICES, and whatever the flags allow."""
-        if word in SERVICES:
+        """Accept a node, a role, the leader, or one of GENERIC_TARGETS.
+
+        The flags also allow "rest" (the nodes that a fault does not name otherwise), one of `servers()`, and one of
+        MAELSTROM_SERVICES.
+        """
+        if word in MAELSTROM_SERVICES:
             if not may_be_service:
                 hint = "Only partitions and message faults can affect it."
                 self.diagnostics.add(path, f'"{word}" is a service. {hint}')
@@ -129,7 +147,7 @@ class Scope(msgspec.Struct, frozen=True):
                 hint = "Only the faults crash, pause, disconnect and disk (full) can affect it."
                 self.diagnostics.add(path, f'"{word}" is a server. {hint} A crash needs disk = "keep".')
             return
-        if word in CHOICES or (may_be_rest and word == "rest"):
+        if word in GENERIC_TARGETS or (may_be_rest and word == "rest"):
             return
         if self._means_leader(word):
             self._check_leader(word, path)
@@ -138,33 +156,45 @@ class Scope(msgspec.Struct, frozen=True):
         elif means_clients(word):
             self.diagnostics.add(path, f'"{word}" is a client. Name the node that it is connected to.')
         else:
-            keywords = (*CHOICES, *LEADERS) if self.pattern else CHOICES
+            keywords = (*GENERIC_TARGETS, *LEADER_TARGETS) if self.pattern else GENERIC_TARGETS
             self._check_node_or_role(word, path, "target", keywords)
 
     def check_database(self, word: str, path: KeyPath) -> None:
         """Accept the database server of a node."""
         databases = [name for name in self.servers() if name != MESSAGE_BROKER]
-        no_databases = f'"{word}" is not a database server. To use one, set backend in [system.options].'
-        if word not in databases:
-            self.diagnostics.add(path, unknown("database server", word, databases) if databases else no_databases)
+        if not databases:
+            self.diagnostics.add(
+                path, f'"{word}" is not a database server. To use one, set backend in [system.options].'
+            )
+        elif word not in databases:
+            self.diagnostics.add(path, unknown_name_text("database server", word, databases))
 
     def check_endpoint(self, word: str, path: KeyPath, *, may_be_leader: bool = True) -> None:
-        """Accept a sender or receiver of messages: a node, client, role or service, and optionally the leader."""
-        if word in (*SERVICES, "clients") or (may_be_leader and word == "all"):
+        """Accept a sender or receiver of messages: a node, a client, a role or one of MAELSTROM_SERVICES.
+
+        `may_be_leader` also allows the leader and "all".
+        """
+        if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader and word == "all"):
             return
         if may_be_leader and self._means_leader(word):
             self._check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
         else:
-            self._check_node_or_role(word, path, "node, client or role", (*LEADERS, "all") if may_be_leader else ())
+            self._check_node_or_role(
+                word, path, "node, client or role", (*LEADER_TARGETS, "all") if may_be_leader else ()
+            )
 
     def check_node(self, word: str, path: KeyPath) -> None:
+        """Accept only the name of a node."""
         if self.nodes is not None and word not in self.nodes:
-            self.diagnostics.add(path, unknown("node", word, self.nodes))
+            self.diagnostics.add(path, unknown_name_text("node", word, self.nodes))
 
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
-        """Accept a declared message type. The user's own nodes may send any type, and an application any label."""
+        """Accept a declared message type. The user's own nodes may send any type.
+
+        In an application, `may_be_label` allows any text. It then describes a message, such as "INSERT payments".
+        """
         if may_be_label and self.experiment.is_application:
             return
         self._check_declared(word, path, "message", self.messages or ())
@@ -175,41 +205,53 @@ class Scope(msgspec.Struct, frozen=True):
             self._check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
 
     def check_point(self, role: str, call: str, path: KeyPath) -> None:
-        """Accept one of the role's disk writes, or the sending of a message."""
+        """Accept a point, which is a place in a role's code at which a fault can start.
+
+        In the point `acceptor.accept:pre`, the role is "acceptor" and the call is "accept". A call is either one of the
+        role's disk writes, or the sending of a message, such as "send.prepare".
+        """
         if self.pattern is None:
             return
         role_class = self.pattern.roles[role]
         variants = [variant for variant in self.pattern.all_role_classes() if issubclass(variant, role_class)]
-        names = list(disk_points(*variants))
-        if self.pattern.broker_role:
+        names = list(disk_points(*variants))  # A broken variant of the role may have writes of its own.
+        if self.pattern.broker_role:  # The acknowledgement of a message in the broker is a point too.
             names.append("acknowledge")
+
         method, _, message = call.partition(".")
         if method in {"send", "reply", "rpc"} and message:
             self.check_message(message, path)
         elif names and call not in names:
-            self.diagnostics.add(path, unknown("point", f"{role}.{call}", [f"{role}.{name}" for name in names]))
+            points = [f"{role}.{name}" for name in names]
+            self.diagnostics.add(path, unknown_name_text("point", f"{role}.{call}", points))
 
     def check_operation(self, word: str, path: KeyPath) -> None:
         """Accept an operation of the workload."""
         if self.operations is not None and word not in self.operations:
-            self.diagnostics.add(path, unknown("operation", word, self.operations))
+            self.diagnostics.add(path, unknown_name_text("operation", word, self.operations))
 
     def _means_leader(self, word: str) -> bool:
         """Return whether a word means the elected leader. A role of the same name takes precedence."""
-        return word in LEADERS and word not in (self.roles or ())
+        return word in LEADER_TARGETS and word not in (self.roles or ())
 
     def _check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
-        if names and word not in names:
-            near = nearest(word, names)
-            hint = f'Did you mean "{near}"?' if near else f"Valid: {', '.join(names)}."
-            owner = self.pattern.name if self.pattern else "chaosctl sees only the requests of clients to a service. It"
-            self.diagnostics.add(path, f'{owner} has no {noun} "{word}". {hint}')
+        """Accept one of `names`, or any word if the system declares none."""
+        if not names or word in names:
+            return
+        closest = nearest_name(word, names)
+        hint = f'Did you mean "{closest}"?' if closest else f"Valid: {', '.join(names)}."
+        if self.pattern:
+            problem = f'{self.pattern.name} has no {noun} "{word}".'
+        else:
+            problem = f'chaosctl sees only the requests of clients to a service. It has no {noun} "{word}".'
+        self.diagnostics.add(path, f"{problem} {hint}")
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
         """Report a reference to the leader if chaosctl cannot tell which node leads."""
         if self.has_leader:
             return
-        if self.pattern is None and self.roles is not None:
+        is_users_system = self.pattern is None and self.roles is not None  # And not merely an unknown pattern.
+        if is_users_system:
             service = self.experiment.system.service
             advice = 'Name a node, or "random".'
             if service is not None:
@@ -219,8 +261,13 @@ class Scope(msgspec.Struct, frozen=True):
             self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
 
     def _check_client(self, word: str, path: KeyPath) -> None:
-        clients = self.experiment.workload.client_count(nodes=1)
-        if not 1 <= int(word[1:]) <= clients and not self.diagnostics.has_error_at("workload", "clients"):
+        if self.nodes is None or self.diagnostics.has_error_at("system"):
+            return
+        # The default number of clients depends on the number of nodes that clients talk to.
+        serving = find_serving_nodes(self.experiment, self.pattern)
+        clients = max(self.experiment.workload.client_count(len(serving) or 1), len(serving))
+        number = int(word.removeprefix("c"))
+        if not 1 <= number <= clients and not self.diagnostics.has_error_at("workload", "clients"):
             self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
 
     def _check_node_or_role(self, word: str, path: KeyPath, noun: str, keywords: Sequence[str]) -> None:
@@ -229,58 +276,58 @@ class Scope(msgspec.Struct, frozen=True):
             return
         if word not in self.nodes and word not in self.roles:
             candidates = list(dict.fromkeys([*self.nodes, *self.roles, *keywords]))
-            if nearest(word, SERVICES):
-                candidates += SERVICES
-            self.diagnostics.add(path, unknown(noun, word, candidates))
+            if nearest_name(word, MAELSTROM_SERVICES):  # Otherwise they would only clutter the list of valid names.
+                candidates += MAELSTROM_SERVICES
+            self.diagnostics.add(path, unknown_name_text(noun, word, candidates))
 
 
 def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
     """Return the `System` subclass for `system.service.kind`, or None if there is none."""
-    exists = Path(kind).is_file() if is_own_file(kind) else kind in catalogue.systems
+    exists = Path(kind).is_file() if is_user_file(kind) else kind in catalogue.systems
     return catalogue.system(kind) if exists else None
 
 
-def _nodes(system: System, diagnostics: Diagnostics) -> tuple[str, ...] | None:
+def _node_names(system: SystemTable, diagnostics: Diagnostics) -> tuple[str, ...] | None:
     """Return the distinct names of the nodes, or None if their definition has an error."""
     if diagnostics.has_error_at("system", "nodes") or diagnostics.has_error_at("system", "services"):
         return None
     return tuple(dict.fromkeys(name for name in system.node_names() if name))
 
 
-def _operations(system: System, workload: str | None, catalogue: Catalogue) -> tuple[str, ...] | None:
+def _operation_names(system: SystemTable, workload: str | None, catalogue: Catalogue) -> tuple[str, ...] | None:
     """Return the operations that the services define, or else those of the workload, if it is known."""
     if operations := system.operations():
         return tuple(operations)
     return catalogue.workload_operations(workload) if workload else None
 
 
-def _roles(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] | None:
+def _role_names(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] | None:
     """Return the roles of a pattern or the services of an application, if any. None if the system is invalid."""
     if pattern is not None:
         return tuple(pattern.roles)
     if experiment.is_application:
         return tuple(experiment.system.replicas())
-    return () if experiment.system.is_yours else None
+    return () if experiment.system.is_external else None
 
 
-def _messages(pattern: Pattern | None, system: System) -> tuple[str, ...] | None:
+def _message_types(pattern: Pattern | None, system: SystemTable) -> tuple[str, ...] | None:
     """Return the message types that a trigger can wait for, or None if they are unknown."""
     if pattern is not None:
         return message_types(tuple(pattern.roles.values()))
-    operations = system.operations()
+    operations = system.operations()  # Of a service, chaosctl sees only these requests and their answers.
     if not operations:
         return None
     return (*operations, *(f"{name}_ok" for name in operations), "error")
 
 
-def _selected_name(data: Mapping[str, Any], table: str, key: str, names: Sequence[str]) -> str | None:
+def _selected_name(data: TomlTable, table: str, key: str, names: Sequence[str]) -> str | None:
     """Return the one of `names` at `table.key`, tolerating misspellings of the table, key and value."""
-    content = data.get(misspelling(table, data) or table)
+    content = data.get(find_misspelling(table, data) or table)
     if isinstance(content, list) and content:  # [[system]] instead of [system], which tables.py reports.
         content = content[0]
     if not isinstance(content, dict):
         return None
-    word = content.get(misspelling(key, content) or key)
+    word = content.get(find_misspelling(key, content) or key)
     if not isinstance(word, str):
         return None
-    return word if word in names else nearest(word, names)
+    return word if word in names else nearest_name(word, names)

@@ -1,10 +1,14 @@
 """What a service under test supports: its workloads, their default checks, and how its traffic is carried.
 
+A *service* is a program or server that clients reach over the network. A *workload* is what the clients do, such as
+reading and writing keys. A service can have a workload if it offers the operations of that workload's `Interface`.
+
 Traffic between its nodes passes either a TCP proxy (*streams*) or a switch for IP *packets*. Only the switch can lose,
 duplicate or reorder single packets, so a file that asks for these gets the switch by default.
 """
 
 from collections.abc import Iterator, Mapping
+from typing import Literal
 
 import msgspec
 
@@ -13,6 +17,12 @@ from chaosctl.experiment.toml_positions import KeyPath
 
 PACKET_FAULTS = ("loss", "duplicate", "reorder")
 """Faults that affect single packets, which a TCP proxy cannot apply."""
+
+PACKET_KEYS = ("loss", "duplicate")
+"""The keys of `[network]` and of its links that affect single packets."""
+
+Transport = Literal["message", "streams", "packets"]
+"""How nodes communicate: in messages that the runner carries, or through the TCP proxy, or through the switch."""
 
 
 class Interface(msgspec.Struct, frozen=True):
@@ -25,8 +35,9 @@ class Interface(msgspec.Struct, frozen=True):
 
     def fits(self, operations: set[str]) -> bool:
         """Return whether a service has all required operations, and no unknown ones."""
-        known = set(self.fields)
-        return known - set(self.optional) <= operations <= known
+        allowed_operations = set(self.fields)
+        required_operations = allowed_operations - set(self.optional)
+        return required_operations <= operations <= allowed_operations
 
 
 INTERFACES: dict[str, Interface] = {
@@ -44,7 +55,7 @@ INTERFACES: dict[str, Interface] = {
 }
 """The workloads that a service can have."""
 
-CHECKS: dict[str, tuple[str, ...]] = {
+DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
     "echo": ("echo",),
     "unique-ids": ("unique-ids",),
     "broadcast": ("set-full",),
@@ -60,8 +71,8 @@ CHECKS: dict[str, tuple[str, ...]] = {
 """The default checks by workload. Transactions have none, because their isolation level must be declared."""
 
 
-def mechanism(experiment: Experiment) -> str:
-    """Return how nodes communicate: "message" through the runner, or for a service "streams" or "packets"."""
+def transport_of(experiment: Experiment) -> Transport:
+    """Return the transport that the file names, or else the one that its system and faults need."""
     service = experiment.system.service
     if service is None:
         return "streams" if experiment.system.services else "message"
@@ -71,22 +82,32 @@ def mechanism(experiment: Experiment) -> str:
 
 
 def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
-    """Yield the path of each setting that requires a packet-level network between the nodes."""
+    """Yield the path of each setting that requires a packet-level network between the nodes.
+
+    Settings for clients do not: chaosctl carries their requests as whole messages, and can lose them itself.
+    """
     network = experiment.network
     service = experiment.system.service
     if service is not None and service.capture:
         yield ("system", "service", "capture")
-    yield from (("network", key) for key in ("loss", "duplicate") if getattr(network, key))
+    for key in PACKET_KEYS:
+        if getattr(network, key):
+            yield ("network", key)
     for number, rule in enumerate(network.links):
-        if not rule.is_of_clients:
-            yield from (("network", "links", number, key) for key in ("loss", "duplicate") if getattr(rule, key))
+        for key in PACKET_KEYS:
+            if getattr(rule, key) and not rule.selects_clients:
+                yield ("network", "links", number, key)
     for number, fault in enumerate(experiment.faults):
         if fault.kind in PACKET_FAULTS and not affects_clients(fault):
             yield ("faults", number, "kind")
 
 
 def affects_clients(fault: FaultTable) -> bool:
-    """Return whether a message fault selects client traffic, by naming clients or a message type."""
+    """Return whether a fault applies to the requests of a service's clients, and not to the traffic between its nodes.
+
+    It does if it names clients. It also does if it selects messages by `message` or `match`, because chaosctl sees no
+    single messages between the nodes. Only some kinds of faults have these keys, hence `getattr`.
+    """
     if getattr(fault, "message", None) is not None or getattr(fault, "match", None) is not None:
         return True
     return _are_clients(getattr(fault, "source", None)) or _are_clients(getattr(fault, "dest", None))

@@ -1,7 +1,15 @@
 """Fills in the keys that an experiment with the user's own service or node may omit.
 
-The operations determine the workload, and the workload determines the checks. A service without `[[faults]]` gets the
-default plan. This runs on raw TOML before validation, so values of the wrong type are skipped and reported later.
+The operations determine the workload, and the workload determines the checks. For example, a service with `read` and
+`write` gets the workload "key-value", and so the check "linearizable". A `promise` in `[expect]` says that the service
+guarantees less, and selects weaker checks.
+
+A service without `[[faults]]` gets the *default plan* (default_plan.py). Its faults run *stepwise*: one at a time, with
+a wait for the recovery after each one.
+
+A *system class* describes a server that chaosctl knows by its `kind`, such as etcd, and brings defaults of its own.
+
+This runs on raw TOML before validation, so values of the wrong type are skipped here and reported later.
 """
 
 from contextlib import suppress
@@ -15,7 +23,7 @@ from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.scope import find_system
-from chaosctl.experiment.service import CHECKS, INTERFACES
+from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES
 from chaosctl.experiment.validation import MAX_NODES
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration
 
@@ -26,8 +34,12 @@ DEQUEUE_SHARE = 0.3
 """Dequeues are rarer than enqueues by default, so that faults hit a non-empty queue."""
 
 DEFAULT_DURATION = "30s"
+"""Only for a file with faults of its own. The default plan lasts as long as its faults need."""
+
 DEFAULT_NODE_COUNT = 3
+
 SERVER_START_TIMEOUT = "2m"
+"""For a database or broker in `[system.services]`."""
 
 EVENTUAL_SETTLE_TIME = "10s"
 """How long the replicas of an eventually consistent service get to converge before the final reads."""
@@ -46,13 +58,13 @@ def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
     expect = data.setdefault("expect", {})
     if not isinstance(workload, dict) or not isinstance(expect, dict):
         return
-    if isinstance(workload.get("kind"), list | dict):
+    if isinstance(workload.get("kind"), list | dict):  # Unhashable, so the look-ups below would raise.
         return
 
     if has_services:
         _add_service_defaults(data, catalogue, diagnostics)
     else:
-        checks = CHECKS.get(str(workload.get("kind")), ())
+        checks = DEFAULT_CHECKS.get(str(workload.get("kind")), ())
         expect.setdefault("checks", list(checks))
 
 
@@ -70,7 +82,8 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     if "services" in system or data["expect"].get("effects"):
         system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
-    if isinstance(network := data.setdefault("network", {}), dict):
+    network = data.setdefault("network", {})
+    if isinstance(network, dict):
         network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
 
     is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
@@ -82,6 +95,9 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     if needs_plan:
         _add_default_plan(data, diagnostics)
     data.setdefault("duration", DEFAULT_DURATION)
+
+
+# `[system]`.
 
 
 def service_tables(system: TomlTable) -> list[TomlTable]:
@@ -114,14 +130,17 @@ def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> N
             system.setdefault("nodes", 1)
 
 
+# `[workload]` and the checks that follow from it.
+
+
 def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, needs_plan: bool) -> None:
     """Add the kind of the workload, its mix of operations, and its checks."""
     system = data["system"]
     workload = data["workload"]
     operations = next((table["operations"] for table in service_tables(system) if table.get("operations")), None)
-    workload.setdefault("hang_up", True)
+    workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
     if data["expect"].get("effects"):
-        workload.setdefault("kind", application.WORKLOAD)
+        workload.setdefault("kind", application.APPLICATION_WORKLOAD)
         workload.setdefault("rate", application.DEFAULT_RATE)
 
     kind = workload.get("kind")
@@ -133,14 +152,23 @@ def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *,
     if isinstance(operations, dict):
         _add_operation_mix(workload, operations, is_stepwise=bool(data.get("stepwise", needs_plan)))
 
-    checks = CHECKS.get(kind, ())
-    promises = _promises(data)
-    # Under the default plan, an HTTP service without a `promise` gets the strictest checks.
-    if promises or (needs_plan and system_class is None):
-        checks = promised_checks(kind, promises) or checks
-    if system_class and kind.startswith("txn-"):
-        checks += _isolation_checks(system["service"], system_class)
+    checks = _default_checks(data, kind, system_class, needs_plan=needs_plan)
     data["expect"].setdefault("checks", list(checks))
+
+
+def _default_checks(
+    data: TomlTable, workload: str, system_class: SystemClass | None, *, needs_plan: bool
+) -> tuple[str, ...]:
+    """Return the checks of a service whose file names none."""
+    checks = DEFAULT_CHECKS.get(workload, ())
+    promises = _promises(data)
+    # Promises can also make the checks stricter: a queue that does not promise "at-least-once" must deliver only once.
+    # A file without any promise is held to that only if it is the user's own service under the default plan.
+    if promises or (needs_plan and system_class is None):
+        checks = promised_checks(workload, promises) or checks
+    if system_class and workload.startswith("txn-"):
+        checks += _isolation_checks(data["system"]["service"], system_class)
+    return checks
 
 
 def _infer_workload(operations: object) -> str | None:
@@ -156,7 +184,8 @@ def _add_operation_mix(workload: TomlTable, operations: TomlTable, *, is_stepwis
         return
     if workload["kind"] == "key-value" and "cas" in operations:
         options.setdefault("cas", CAS_SHARE)
-    if workload["kind"] == "queue" and not is_stepwise:  # A stepwise run builds its own backlog.
+    # A stepwise run holds back the dequeues before each fault, so its queue is full enough anyway.
+    if workload["kind"] == "queue" and not is_stepwise:
         options.setdefault("dequeues", DEQUEUE_SHARE)
 
 
@@ -168,6 +197,9 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
     except msgspec.ValidationError:  # service_validation.py reports invalid options.
         return ()
     return (level,) if level else ()
+
+
+# `[[faults]]`.
 
 
 def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
@@ -187,8 +219,10 @@ def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
 
     workload = data["workload"]
     workload.setdefault("rate", DEFAULT_RATE)
-    if workload.get("kind") == "g-counter" and "counter-current" in str(data["expect"].get("checks")):
-        data.setdefault("settle", "0s")  # A counter that is always current needs no time to converge.
+    checks_text = str(data["expect"].get("checks"))  # As text, because the value may not be a list.
+    if workload.get("kind") == "g-counter" and "counter-current" in checks_text:
+        # `settle` is the idle time before the final reads. A counter that is always current needs none to converge.
+        data.setdefault("settle", "0s")
 
 
 def _use_plan(data: TomlTable, plan: DefaultPlan, diagnostics: Diagnostics) -> None:
@@ -196,8 +230,13 @@ def _use_plan(data: TomlTable, plan: DefaultPlan, diagnostics: Diagnostics) -> N
         diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
     data["faults"] = plan.faults
     data.setdefault("duration", duration_text(plan.duration_s))
-    if data.setdefault("stepwise", True):
-        data.setdefault("grace", "0s")  # The last step has waited for the recovery.
+    data.setdefault("stepwise", True)
+    if data["stepwise"]:
+        # `grace` lets the workload go on after the faults, so that the system can recover. The last step did that.
+        data.setdefault("grace", "0s")
+
+
+# Reading keys that may have any type.
 
 
 def _omits_faults(data: TomlTable) -> bool:
@@ -214,7 +253,7 @@ def _promises(data: TomlTable) -> list[str]:
 def _node_names(system: TomlTable) -> list[str]:
     """Return the names for `nodes`, which is a count or a list of names. Empty if it is neither."""
     nodes = system.get("nodes", DEFAULT_NODE_COUNT)
-    if isinstance(nodes, int):
+    if isinstance(nodes, int):  # Validation rejects a huge count later. Until then, it must not fill the memory.
         return [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))]
     if isinstance(nodes, list) and all(isinstance(name, str) for name in nodes):
         return nodes

@@ -1,29 +1,35 @@
 """Semantic checks of services, and of the faults and network settings that a service cannot support.
 
-A file has one of two forms: a *lone* service in `[system.service]`, or *named* ones in `[system.services]`.
+A file has one of two forms: a single service in `[system.service]`, or several named ones in `[system.services]`.
 A service is defined in one of three ways: by the `kind` of a supported system, by a `start` command, or by the
 `endpoints` of running nodes. Each way allows different keys.
+
+Commands and requests are templates with *placeholders*, such as `{key}` or `{db:5432}` (placeholders.py). The *fields*
+of a template are the placeholders that it may use.
+
+Clients send the service's `operations`. Either their names fit a standard workload, such as `read` and `write`, or the
+file lists their *effects*: what each one must cause, such as a row in a table.
 """
 
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.application import SERVER_PORTS, WORKLOAD, address_fields
-from chaosctl.experiment.fault_validation import has_end
-from chaosctl.experiment.model import FaultTable, Match, Service, is_client
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, SERVER_PORTS, address_fields
+from chaosctl.experiment.fault_order import has_end
+from chaosctl.experiment.model import FaultTable, Match, ServiceTable, is_client
 from chaosctl.experiment.options import check_options
-from chaosctl.experiment.placeholders import WITH_PORT, WITHOUT_PORT, placeholders
+from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.request_validation import check_placeholders, check_ready, check_request
-from chaosctl.experiment.scope import RESERVED, Scope, find_system
+from chaosctl.experiment.scope import RESERVED_NODE_NAMES, Scope, find_system
 from chaosctl.experiment.service import INTERFACES, affects_clients, packet_settings
-from chaosctl.experiment.suggestions import listing, nearest, suggestion, unknown
+from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.masking import expand, references
 
-ENDPOINT = re.compile(r"https?://[^/?#\s]+")
+ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
 
-SERVICE: KeyPath = ("system", "service")
+SINGLE_SERVICE_PATH: KeyPath = ("system", "service")
 
 START_KEYS = ("start", "folder", "ready", "environment")
 """The keys that say how chaosctl starts a node."""
@@ -31,7 +37,7 @@ START_KEYS = ("start", "folder", "ready", "environment")
 HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "ca_file", "tls_name")
 """The keys that say how clients use a node."""
 
-LONE_KEYS = ("endpoints", "options", "network", "capture")
+SINGLE_SERVICE_KEYS = ("endpoints", "options", "network", "capture")
 """The keys that concern a whole system, and so cannot differ between its services."""
 
 SERVER_KEYS = ("kind", "start_timeout")
@@ -40,10 +46,14 @@ SERVER_KEYS = ("kind", "start_timeout")
 ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
 """The only keys of a program that runs once, such as a migration."""
 
-RESERVED_NAMES = (*RESERVED, *WITH_PORT, *WITHOUT_PORT, "id", "token")
-"""A service's name is both a target and a placeholder."""
+RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
+"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
 
 MEMBER_FIELDS = ("address", "name", "number")
+"""The placeholders that the template in `member` may use."""
+
+HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
+"""The workloads that clients can send as HTTP requests."""
 
 _NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
 _NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
@@ -56,13 +66,15 @@ def check_service(scope: Scope) -> None:
     system = scope.experiment.system
     if system.environment and not any(service.start for service in system.all_services().values()):
         scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
-    if not system.has_services or (system.services and scope.diagnostics.has_error_at("system", "services")):
+    if not system.has_services:
         return
+    if system.services and scope.diagnostics.has_error_at("system", "services"):
+        return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
 
     for name, service in system.services.items():
         _check_named_service(scope, name, service)
     if system.service is not None:
-        _check_lone_service(scope, system.service)
+        _check_single_service(scope, system.service)
     if system.service is not None and system.service.kind is not None:
         _check_kind(scope, system.service, system.service.kind)
     else:
@@ -77,12 +89,12 @@ def check_service(scope: Scope) -> None:
 def _check_client_links(scope: Scope) -> None:
     """Report link rules that would duplicate the requests of clients."""
     for number, rule in enumerate(scope.experiment.network.links):
-        if rule.duplicate and rule.is_of_clients:
+        if rule.duplicate and rule.selects_clients:
             scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
 
 
 def _check_promises(scope: Scope) -> None:
-    """Check that only a service makes promises, and that they fit its workload."""
+    """Check that only a service declares weaker guarantees in `expect.promise`, and that they fit its workload."""
     experiment = scope.experiment
     path = ("expect", "promise")
     if not experiment.system.has_services:
@@ -92,14 +104,17 @@ def _check_promises(scope: Scope) -> None:
     valid = promises_for(experiment.workload.kind or "")
     for name in experiment.expect.promises:
         if name not in PROMISES:
-            scope.diagnostics.add(path, unknown("promise", name, valid))
+            scope.diagnostics.add(path, unknown_name_text("promise", name, valid))
         elif name not in valid:
             advice = " Or set `times` of an effect." if experiment.expect.effects else ""
-            scope.diagnostics.add(path, f'"{name}" does not fit these operations. Valid: {listing(valid)}.{advice}')
+            scope.diagnostics.add(path, f'"{name}" does not fit these operations. Valid: {join_names(valid)}.{advice}')
 
 
 def _check_stepwise(scope: Scope) -> None:
-    """Check that `stepwise` faults can run one at a time."""
+    """Check that `stepwise` faults can run one at a time: each must start by itself, happen once, and end.
+
+    Trials (one request with one fault) are stepwise too, but have rules of their own in fault_validation.py.
+    """
     if not scope.experiment.stepwise or scope.experiment.has_trials:
         return
     if not scope.experiment.system.has_services:
@@ -116,57 +131,64 @@ def _check_stepwise(scope: Scope) -> None:
 # What differs between the two forms
 
 
-def _check_lone_service(scope: Scope, service: Service) -> None:
-    _reject_keys(scope, service, ("once", "stub"), SERVICE, "needs other services, in [system.services].")
+def _check_single_service(scope: Scope, service: ServiceTable) -> None:
+    _reject_keys(scope, service, ("once", "stub"), SINGLE_SERVICE_PATH, "needs other services, in [system.services].")
     if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
-        scope.diagnostics.add((*SERVICE, "replicas"), "differs from `system.nodes`. Remove one of them.")
+        scope.diagnostics.add((*SINGLE_SERVICE_PATH, "replicas"), "differs from `system.nodes`. Remove one of them.")
     if service.kind is None:
-        _reject_keys(scope, service, ("options",), SERVICE, "needs `kind`, the system that has them.")
+        _reject_keys(scope, service, ("options",), SINGLE_SERVICE_PATH, "needs `kind`, the system that has them.")
 
 
-def _check_named_service(scope: Scope, name: str, service: Service) -> None:
+def _check_named_service(scope: Scope, name: str, service: ServiceTable) -> None:
     diagnostics = scope.diagnostics
     path = ("system", "services", name)
-    if name in RESERVED_NAMES or is_client(name):
+    if name in RESERVED_SERVICE_NAMES or is_client(name):
         diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
     elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
         diagnostics.add(path, 'is not a valid name. Use letters, digits and "_", such as "mail_worker".', at_key=True)
+
     if service.kind is not None and service.kind not in SERVER_PORTS:
-        diagnostics.add((*path, "kind"), unknown("server", service.kind, tuple(SERVER_PORTS)))
+        diagnostics.add((*path, "kind"), unknown_name_text("server", service.kind, tuple(SERVER_PORTS)))
     if service.kind or service.once:
-        allowed = SERVER_KEYS if service.kind else ONCE_KEYS
-        others = [key for key in Service.model_fields if key not in allowed]
-        _reject_keys(scope, service, others, path, f"cannot stand beside `{allowed[0]}`.")
+        defining_key = "kind" if service.kind else "once"
+        allowed_keys = SERVER_KEYS if service.kind else ONCE_KEYS
+        other_keys = [key for key in ServiceTable.model_fields if key not in allowed_keys]
+        _reject_keys(scope, service, other_keys, path, f"cannot stand beside `{defining_key}`.")
     else:
-        _reject_keys(scope, service, LONE_KEYS, path, "is only for a system of one service, in [system.service].")
+        _reject_keys(
+            scope, service, SINGLE_SERVICE_KEYS, path, "is only for a system of one service, in [system.service]."
+        )
 
 
-def _reject_keys(scope: Scope, service: Service, keys: Iterable[str], path: KeyPath, problem: str) -> None:
+def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path: KeyPath, problem: str) -> None:
     """Report `problem` at each of these keys that differs from its default."""
     for key in keys:
-        if getattr(service, key) != Service.model_fields[key].get_default():
+        if getattr(service, key) != ServiceTable.model_fields[key].get_default():
             scope.diagnostics.add((*path, key), problem, at_key=True)
 
 
-# A lone service with a `kind`
+# A single service with a `kind`
 
 
-def _check_kind(scope: Scope, service: Service, kind: str) -> None:
+def _check_kind(scope: Scope, service: ServiceTable, kind: str) -> None:
     """Check that `kind` names a system, and that this supports the network, nodes, options and workload."""
     diagnostics = scope.diagnostics
     system = find_system(kind, scope.catalogue)
     if system is None:
-        problem = unknown("system", kind, scope.catalogue.systems)
-        diagnostics.add((*SERVICE, "kind"), problem)
+        problem = unknown_name_text("system", kind, scope.catalogue.systems)
+        diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), problem)
         return
+
     problem = "cannot stand beside `kind`, which already describes the system."
-    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS), SERVICE, problem)
+    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS), SINGLE_SERVICE_PATH, problem)
+
+    # If the system's class names a network, the system works with no other.
     network = system.defaults.get("network", service.network)
     if service.network != network:
-        diagnostics.add((*SERVICE, "network"), f'must be "{network}" for this system.')
+        diagnostics.add((*SINGLE_SERVICE_PATH, "network"), f'must be "{network}" for this system.')
     if not system.is_cluster and scope.experiment.system.nodes != 1:
         diagnostics.add(("system", "nodes"), f"must be 1: nodes of {kind} would not know each other.")
-    check_options(system.Options, service.options, (*SERVICE, "options"), diagnostics)
+    check_options(system.Options, service.options, (*SINGLE_SERVICE_PATH, "options"), diagnostics)
     _check_supported_workloads(scope, system.__name__, system.workloads)
 
 
@@ -174,10 +196,10 @@ def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[s
     """Check that the workloads of a system's class exist, and include that of the experiment."""
     workload = scope.experiment.workload.kind
     if invalid := [name for name in supported if name not in INTERFACES]:
-        problem = unknown("workload", invalid[0], tuple(INTERFACES))
-        scope.diagnostics.add((*SERVICE, "kind"), f"{class_name}.workloads: {problem}")
+        problem = unknown_name_text("workload", invalid[0], tuple(INTERFACES))
+        scope.diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), f"{class_name}.workloads: {problem}")
     elif workload is not None and workload not in supported:
-        problem = f'this system cannot have the workload "{workload}". Valid: {listing(supported)}.'
+        problem = f'this system cannot have the workload "{workload}". Valid: {join_names(supported)}.'
         scope.diagnostics.add(("workload", "kind"), problem)
 
 
@@ -191,23 +213,24 @@ def _check_programs(scope: Scope) -> None:
     for name, service in system.all_services().items():
         if service.kind is None:
             _check_program(scope, service, system.path_of(name))
-    if not system.serving():
+
+    if not system.client_facing_services():
         example = 'operations.order = { post = "/orders/{id}" }'
         problem = f"no service has operations. Add one, such as {example}."
         scope.diagnostics.add(("system", "services"), problem, at_key=True)
-    for name in system.serving():
+    for name in system.client_facing_services():
         path = (*system.path_of(name), "operations")
         if not scope.diagnostics.has_error_at(*path):
             _check_workload(scope, system.all_services()[name], path)
 
 
-def _check_program(scope: Scope, service: Service, path: KeyPath) -> None:
+def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     for key in START_KEYS:
         check_placeholders(scope, getattr(service, key), address_fields(scope.experiment.system), (*path, key))
     check_ready(scope, service.ready, (*path, "ready"))
     _check_headers(scope, service, (*path, "headers"))
-    _check_other_requests(scope, service, path)
-    _check_member(scope, service.member, (*path, "member"))
+    _check_login_leader_and_setup(scope, service, path)
+    _check_member_template(scope, service.member, (*path, "member"))
     if not scope.diagnostics.has_error_at(*path):  # An invalid key would also count as missing.
         if service.endpoints is None:
             _require_start(scope, service, path)
@@ -215,19 +238,20 @@ def _check_program(scope: Scope, service: Service, path: KeyPath) -> None:
             _check_endpoints(scope, service, service.endpoints)
 
 
-def _check_headers(scope: Scope, service: Service, path: KeyPath) -> None:
+def _check_headers(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Check the headers that all requests share. They may use the placeholders of any operation."""
-    if scope.experiment.workload.kind in (WORKLOAD, *INTERFACES):
-        arguments = {field for name in service.operations for field in _arguments(scope, name)}
+    if scope.experiment.workload.kind in HTTP_WORKLOADS:
+        arguments: set[str] = set()
+        for operation in service.operations:
+            arguments.update(_argument_fields(scope, operation))
         check_placeholders(scope, service.headers, (*sorted(arguments), *_shared_fields(scope, service)), path)
 
 
-def _check_other_requests(scope: Scope, service: Service, path: KeyPath) -> None:
-    """Check the requests that are no operations."""
+def _check_login_leader_and_setup(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     has_error = scope.diagnostics.has_error_at
     fields = _shared_fields(scope, service)
     if service.login and not has_error(*path, "login"):
-        check_request(scope, service.login, (), (*path, "login"))
+        check_request(scope, service.login, fields=(), path=(*path, "login"))
     if service.leader and not has_error(*path, "leader"):
         check_request(scope, service.leader, fields, (*path, "leader"))
     if not has_error(*path, "setup"):
@@ -235,7 +259,7 @@ def _check_other_requests(scope: Scope, service: Service, path: KeyPath) -> None
             check_request(scope, request, fields, (*path, "setup", number))
 
 
-def _check_member(scope: Scope, template: str, path: KeyPath) -> None:
+def _check_member_template(scope: Scope, template: str, path: KeyPath) -> None:
     """Check the template for one node in a list such as `{members:7000}`."""
     for match in placeholders(template):
         if match["name"] not in MEMBER_FIELDS:
@@ -244,61 +268,69 @@ def _check_member(scope: Scope, template: str, path: KeyPath) -> None:
         scope.diagnostics.add(path, 'must contain {address}, such as "{name}=http://{address}".')
 
 
-def _require_start(scope: Scope, service: Service, path: KeyPath) -> None:
+def _require_start(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Require the keys with which chaosctl starts a program and finds out that it is ready."""
     if service.start is None:
-        other = "`endpoints` of a running service" if path == SERVICE else '`kind` of a server, such as "postgresql"'
-        scope.diagnostics.add((*path, "start"), f"is missing. Or name the {other}.", at_key=True)
+        if path == SINGLE_SERVICE_PATH:
+            alternative = "`endpoints` of a running service"
+        else:
+            alternative = '`kind` of a server, such as "postgresql"'
+        scope.diagnostics.add((*path, "start"), f"is missing. Or name the {alternative}.", at_key=True)
     if service.ready is None and (service.operations or service.setup or service.leader):
         problem = 'is missing. A service with requests needs `ready`, such as "http://{listen:8080}/health".'
         scope.diagnostics.add((*path, "ready"), problem, at_key=True)
 
 
-def _check_endpoints(scope: Scope, service: Service, endpoints: list[str]) -> None:
+def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str]) -> None:
     """Require one valid endpoint per node, and no key that is about starting nodes."""
     if conflicting := [key for key in (*START_KEYS, "setup", "network") if getattr(service, key)]:
         problem = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
-        scope.diagnostics.add((*SERVICE, conflicting[0]), problem, at_key=True)
+        scope.diagnostics.add((*SINGLE_SERVICE_PATH, conflicting[0]), problem, at_key=True)
     for number, endpoint in enumerate(endpoints):
         address = expand(endpoint)
         has_unset_variable = bool(references(address))  # Only `chaosctl run` needs the environment.
-        if not has_unset_variable and not ENDPOINT.fullmatch(address):
+        if not has_unset_variable and not ENDPOINT_SYNTAX.fullmatch(address):
             problem = 'must be an address without a path, such as "http://10.0.0.1:8080".'
-            scope.diagnostics.add((*SERVICE, "endpoints", number), problem)
+            scope.diagnostics.add((*SINGLE_SERVICE_PATH, "endpoints", number), problem)
     if scope.nodes is not None and len(scope.nodes) != len(endpoints):
         scope.diagnostics.add(("system", "nodes"), f"must be {len(endpoints)}, one for each endpoint.")
 
 
-def _check_workload(scope: Scope, service: Service, path: KeyPath) -> None:
+def _check_workload(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Check that the file names or implies a workload for services, and has valid requests for it."""
     kind = scope.experiment.workload.kind
     if kind is None:
         _report_unknown_operations(scope, service, path)
-    elif kind in (WORKLOAD, *INTERFACES):
+    elif kind in HTTP_WORKLOADS:
         if kind in INTERFACES:
             _check_interface(scope, service, kind, path)
         for name, request in service.operations.items():
-            if kind == WORKLOAD or name in INTERFACES[kind].fields:
-                fields = (*_arguments(scope, name), *_shared_fields(scope, service))
+            if kind == APPLICATION_WORKLOAD or name in INTERFACES[kind].fields:
+                fields = (*_argument_fields(scope, name), *_shared_fields(scope, service))
                 check_request(scope, request, fields, (*path, name))
     elif kind in scope.catalogue.workloads:  # validation.py reports an unknown one.
-        problem = f'a service cannot have the workload "{kind}". Valid: {listing(tuple(INTERFACES))}.'
+        problem = f'a service cannot have the workload "{kind}". Valid: {join_names(tuple(INTERFACES))}.'
         scope.diagnostics.add(("workload", "kind"), problem)
 
 
-def _report_unknown_operations(scope: Scope, service: Service, path: KeyPath) -> None:
+def _report_unknown_operations(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Report operations that nothing could judge: they have no effects, and fit no workload."""
-    effects = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
-    standard = sorted({name for interface in INTERFACES.values() for name in interface.fields})
-    misspelt = [name for name in service.operations if name not in standard and nearest(name, standard)]
-    for name in misspelt:
-        scope.diagnostics.add((*path, name), f"{unknown('operation', name, standard)} {effects}", at_key=True)
-    if not misspelt:
-        choices = "; ".join(f"{listing(tuple(interface.fields))} ({name})" for name, interface in INTERFACES.items())
-        problem = "do not fit together" if service.operations else "are missing"
-        scope.diagnostics.add(path, f"{problem}. Choose those of one workload: {choices}. {effects}", at_key=True)
+    advice = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
+    standard_names = sorted({name for interface in INTERFACES.values() for name in interface.fields})
+    unknown_names = [name for name in service.operations if name not in standard_names]
+    misspelt_names = [name for name in unknown_names if nearest_name(name, standard_names)]
+    for name in misspelt_names:
+        problem = unknown_name_text("operation", name, standard_names)
+        scope.diagnostics.add((*path, name), f"{problem} {advice}", at_key=True)
+    if misspelt_names:
+        return
+
+    choices = "; ".join(f"{join_names(tuple(interface.fields))} ({name})" for name, interface in INTERFACES.items())
+    problem = "do not fit together" if service.operations else "are missing"
+    scope.diagnostics.add(path, f"{problem}. Choose those of one workload: {choices}. {advice}", at_key=True)
 
 
-def _check_interface(scope: Scope, service: Service, workload: str, path: KeyPath) -> None:
+def _check_interface(scope: Scope, service: ServiceTable, workload: str, path: KeyPath) -> None:
     """Check that the operations are exactly those that the workload sends."""
     interface = INTERFACES[workload]
     requests = service.operations
@@ -306,18 +338,19 @@ def _check_interface(scope: Scope, service: Service, workload: str, path: KeyPat
         if name not in interface.fields:
             scope.diagnostics.add((*path, name), f"{workload} has no such operation. Remove it.", at_key=True)
     for name in interface.fields:
+        # Clients send an optional operation if the workload's option of the same name gives it a share: `cas = 0.2`.
         is_sent = name not in interface.optional or scope.experiment.workload.options.get(name)
         if is_sent and name not in requests:
             scope.diagnostics.add(path, f"{name} is missing: clients of {workload} use it.", at_key=True)
 
 
-def _arguments(scope: Scope, operation: str) -> tuple[str, ...]:
+def _argument_fields(scope: Scope, operation: str) -> tuple[str, ...]:
     """Return the placeholders that the workload fills in for an operation."""
     interface = INTERFACES.get(scope.experiment.workload.kind or "")
     return (*interface.fields.get(operation, ()), "id") if interface else ("id",)
 
 
-def _shared_fields(scope: Scope, service: Service) -> tuple[str, ...]:
+def _shared_fields(scope: Scope, service: ServiceTable) -> tuple[str, ...]:
     """Return the placeholders that every request after the login may have."""
     addresses = address_fields(scope.experiment.system)
     return ("token", *addresses) if service.login else addresses
@@ -340,24 +373,28 @@ def _check_packet_settings(scope: Scope) -> None:
 
 
 def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    """Report a fault that cannot affect a service. Only in an application does chaosctl see single messages."""
+    """Report a fault that cannot affect a service.
+
+    Between the nodes of a single service, chaosctl sees only streams or packets. So a fault that names a message type
+    can only mean the requests of clients. In an application, chaosctl also sees the messages between the services.
+    """
     service = scope.experiment.system.service
     if service and service.endpoints and fault.kind != "command":
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
 
     match = getattr(fault, "match", None)
-    selects_messages = match or getattr(fault, "message", None)
-    is_aimed = scope.experiment.is_application and selects_messages
-    if fault.kind == "reset" and affects_clients(fault) and not is_aimed:
+    selects_messages = bool(match or getattr(fault, "message", None))
+    hits_single_messages = scope.experiment.is_application and selects_messages
+    if fault.kind == "reset" and affects_clients(fault) and not hits_single_messages:
         scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
         scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
 
     if isinstance(match, Match) and match.message is None:
-        problem = (
-            "needs `message`, a client's operation: chaosctl sees no single messages between the nodes of a service."
-        )
         if scope.experiment.is_application:
-            problem = 'needs `message`, a label such as "INSERT payments".'
+            meaning = 'a label such as "INSERT payments"'
+        else:
+            meaning = "a client's operation: chaosctl sees no single messages between the nodes of a service"
+        problem = f"needs `message`, {meaning}."
         scope.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)

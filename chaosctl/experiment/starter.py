@@ -1,13 +1,20 @@
-"""The template of `chaosctl new`: a valid experiment with one fault, and all options as comments."""
+"""The template of `chaosctl new`: a valid experiment with one fault, and all options as comments.
+
+The experiment tests a *pattern*, a protocol that chaosctl runs itself, such as Raft. The pattern's own declarations
+supply the rest: its workloads, its options, and its *broken variants*, which have a deliberate bug.
+"""
 
 from typing import Any, get_type_hints
 
 import msgspec
 
 from chaosctl.experiment.docstrings import option_docstrings
-from chaosctl.experiment.type_hints import describe, element, is_duration
+from chaosctl.experiment.type_hints import describe_type, is_duration, list_item_type
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.pattern import Pattern
+
+COMMENT_COLUMN = 31
+"""Aligns the descriptions of options with the comments in the template."""
 
 _TEMPLATE = """\
 # {name}: {summary}.
@@ -27,7 +34,7 @@ nodes = 5                       # n1 to n5
 latency = {{ distribution = "exponential", mean = "1ms" }}
 
 [workload]
-kind = "{workload}"{others}
+kind = "{workload}"{workload_comment}
 clients = 5
 rate = 100                      # operations per second of all clients. Without it, each client sends after an answer.
 # timeout = "1s"                # without an answer by then, an operation may have happened or not
@@ -53,7 +60,7 @@ verdict = "pass"                # or "fail", with violates = ["CHECK"], if the e
 
 def starter(name: str, file: str, pattern: Pattern, workload_options: type[msgspec.Struct]) -> str:
     """Return the starter file for a pattern. `workload_options` is the options struct of its first workload."""
-    workload, *others = pattern.workloads
+    workload, *other_workloads = pattern.workloads
     return _TEMPLATE.format(
         name=name,
         file=file,
@@ -63,7 +70,7 @@ def starter(name: str, file: str, pattern: Pattern, workload_options: type[msgsp
         broken=_commented_variants(pattern),
         system_options=_commented_options(pattern.options),
         workload=workload,
-        others=f"    # or {', '.join(others)}" if others else "",
+        workload_comment=f"    # or {', '.join(other_workloads)}" if other_workloads else "",
         workload_options=_commented_options(workload_options),
         target="leader" if pattern.leader_event else "random",
         victim="The leader" if pattern.leader_event else "A random node",
@@ -85,13 +92,13 @@ def _commented_options(struct: type[msgspec.Struct]) -> str:
     lines = []
     for field in msgspec.structs.fields(struct):
         default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
-        kind = annotations[field.name]
+        annotation = annotations[field.name]
         if default is msgspec.NODEFAULT or default is None:
-            lines.append(f"# {field.name} =             # {describe(kind)}\n")
+            lines.append(f"# {field.name} =             # {describe_type(annotation)}\n")
         else:
-            key = f"# {field.name} = {toml_text(_with_units(kind, default))}"
+            assignment = f"# {field.name} = {toml_text(_with_units(annotation, default))}"
             first_sentence = descriptions[field.name].partition(". ")[0].rstrip(".")
-            lines.append(f"{key:<31} # {first_sentence}\n")
+            lines.append(f"{assignment:<{COMMENT_COLUMN}} # {first_sentence}\n")
     return "".join(lines)
 
 
@@ -100,5 +107,5 @@ def _with_units(annotation: object, value: Any) -> object:
     if is_duration(annotation):
         return duration_text(value)
     if isinstance(value, list | tuple):
-        return [_with_units(element(annotation, 0), item) for item in value]
+        return [_with_units(list_item_type(annotation), item) for item in value]
     return value

@@ -1,6 +1,7 @@
 """Short descriptions of the system under test, for reports and error messages."""
 
 import itertools
+import posixpath
 from collections.abc import Mapping, Sequence
 
 from chaosctl.experiment.values import toml_text
@@ -9,7 +10,10 @@ APPLICATION_TEXT = "your application"
 
 
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
-    """Describe a system with its settings, such as "split-brain (rule none), 5 nodes"."""
+    """Describe a system with its options and its size: "paxos (backoff 20ms), 5 nodes".
+
+    `broken` names a variant of a built-in protocol that has a deliberate bug.
+    """
     settings = [f"broken variant {broken}"] if broken else []
     for name, value in options.items():
         text = value if isinstance(value, str) else toml_text(value)
@@ -30,11 +34,11 @@ def service_text(start: Sequence[str] | None, endpoints: Sequence[str] | None, k
 
 
 def program_text(command: Sequence[str]) -> str:
-    """Return a program without its folders and options: "python3 kvd.py"."""
-    words = itertools.takewhile(lambda word: not word.startswith("-"), command)
-    return " ".join(word.rpartition("/")[2] for word in words)
+    """Return a program without its folders and options: `/usr/bin/python3 app/kvd.py --port 1` is "python3 kvd.py"."""
+    words_before_options = itertools.takewhile(lambda word: not word.startswith("-"), command)
+    return " ".join(posixpath.basename(word) for word in words_before_options)
 
 
 def system_name(kind: str) -> str:
     """Return the name for a `kind`, which may be a path: "systems/mine.py" becomes "mine"."""
-    return kind.rpartition("/")[2].removesuffix(".py")
+    return posixpath.basename(kind).removesuffix(".py")

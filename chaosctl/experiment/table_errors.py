@@ -1,6 +1,10 @@
 """Reports the errors within a table of an experiment file: unknown keys, missing keys and invalid values.
 
-Each mistake is reported once. A key in the wrong table, for example, is not also reported as missing in the right one.
+`TableBuilder` calls this module for what pydantic rejects. The messages say what the user probably meant:
+
+    workload.duration: unknown key "duration". It belongs to the top of the file, above the first [table], ...
+
+Each mistake is reported once. The key in this example is not also reported as missing at the top of the file.
 """
 
 from collections.abc import Collection, Mapping
@@ -11,29 +15,36 @@ from pydantic.fields import FieldInfo
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import (
-    Disk,
-    Expect,
+    DiskTable,
+    ExpectTable,
     Experiment,
     FaultTable,
-    Network,
-    System,
+    NetworkTable,
+    SystemTable,
     Table,
-    Workload,
+    WorkloadTable,
 )
-from chaosctl.experiment.suggestions import listing, nearest, suggestion
+from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion
 from chaosctl.experiment.toml_positions import KeyPath, path_text
-from chaosctl.experiment.type_hints import element, explain, members, wrong_type
-from chaosctl.experiment.values import TomlTable, toml_value
+from chaosctl.experiment.type_hints import (
+    dict_value_type,
+    list_item_type,
+    pydantic_error_text,
+    union_members,
+    wrong_type_text,
+)
+from chaosctl.experiment.values import TomlTable, short_toml_text
 
 _TOP_LEVEL = ""
+"""The name of the table that holds the keys above the first header."""
 
 _MAIN_TABLES: dict[str, type[Table]] = {
     _TOP_LEVEL: Experiment,
-    "system": System,
-    "network": Network,
-    "disk": Disk,
-    "workload": Workload,
-    "expect": Expect,
+    "system": SystemTable,
+    "network": NetworkTable,
+    "disk": DiskTable,
+    "workload": WorkloadTable,
+    "expect": ExpectTable,
 }
 """The tables to search when a key appears in the wrong one."""
 
@@ -55,98 +66,116 @@ class TableErrors:
         self.misplaced: set[str] = set()
         """Top-level keys that were found inside a table. They are not reported as missing too."""
 
-    def correct_keys(self, model: type[Table], raw: TomlTable, path: KeyPath, keys: list[str]) -> TomlTable:
+    def correct_keys(self, model: type[Table], raw: TomlTable, path: KeyPath, valid_keys: list[str]) -> TomlTable:
         """Report unknown keys. Return the table with misspelt keys corrected and the other unknown keys removed."""
-        corrected = {key: value for key, value in raw.items() if key in keys}
+        corrected = {key: value for key, value in raw.items() if key in valid_keys}
         for key, value in raw.items():
-            if key in keys:
+            if key in valid_keys:
                 continue
-            closest = nearest(key, keys)
+            closest = nearest_name(key, valid_keys)
+            # A similar name is not always a misspelling. The table may have the similar key too, or this key may be
+            # spelt correctly and only stand in the wrong table.
             if closest is None or closest in corrected or self._belongs_elsewhere(model, key, path):
-                self._report_unknown_key(model, key, path, keys)
+                self._report_unknown_key(model, key, path, valid_keys)
             else:
                 corrected = self.rename_key({**corrected, key: value}, key, closest, path)
         return corrected
 
-    def rename_key(self, raw: TomlTable, written: str, key: str, path: KeyPath) -> TomlTable:
+    def rename_key(self, raw: TomlTable, misspelt_key: str, key: str, path: KeyPath) -> TomlTable:
         """Report a misspelt key and correct it, so that its value is validated too."""
-        problem = f"unknown key {toml_value(written)}.{suggestion(written, [key])}"
-        self.diagnostics.add((*path, written), problem, at_key=True)
-        self.diagnostics.misspelt[*path, key] = written
-        return {key if item == written else item: value for item, value in raw.items()}
+        problem = f"unknown key {short_toml_text(misspelt_key)}.{suggestion(misspelt_key, [key])}"
+        self.diagnostics.add((*path, misspelt_key), problem, at_key=True)
+        self.diagnostics.misspelt[*path, key] = misspelt_key
+        return {(key if name == misspelt_key else name): value for name, value in raw.items()}
 
-    def _report_unknown_key(self, model: type[Table], key: str, path: KeyPath, keys: list[str]) -> None:
-        """Report an unknown key, and name the table or fault to which it belongs, if any."""
-        owners = [name for name, owner in _MAIN_TABLES.items() if owner is not model and key in fields_by_key(owner)]
-        owners += [f"{name}.options" for name, options in self.options.items() if key in options]
-
-        if _TOP_LEVEL in owners and path:
+    def _report_unknown_key(self, model: type[Table], key: str, path: KeyPath, valid_keys: list[str]) -> None:
+        """Report an unknown key, and remember it if it belongs to the top of the file."""
+        if path and _TOP_LEVEL in self._tables_with_key(model, key):
             self.misplaced.add(key)
+        hint = self._unknown_key_hint(model, key, path, valid_keys)
+        self.diagnostics.add((*path, key), f"unknown key {short_toml_text(key)}.{hint}", at_key=True)
+
+    def _unknown_key_hint(self, model: type[Table], key: str, path: KeyPath, valid_keys: list[str]) -> str:
+        """Return a hint with a leading space: the table or fault to which a key belongs, or else the valid keys."""
+        owners = self._tables_with_key(model, key)
+        if path and _TOP_LEVEL in owners:
             table = path_text(path) if isinstance(path[-1], int) else f"[{path_text(path)}]"
-            hint = f" It belongs to the top of the file, above the first [table], but is below {table}."
-        elif owners and (self._is_option(key, path) or nearest(key, keys) is None):
-            hint = f" It belongs to [{owners[0]}]."
-        elif faults := self._faults_with(model, key):
+            return f" It belongs to the top of the file, above the first [table], but is below {table}."
+        # A similar key of this table is a better guess than a key of another table. Only its own options come first.
+        if owners and (self._is_option(key, path) or nearest_name(key, valid_keys) is None):
+            return f" It belongs to [{owners[0]}]."
+        if faults := self._fault_kinds_with_key(model, key):
             kind = model.model_fields["kind"].default
-            hint = f" It belongs to {listing(faults)}. For the keys of {kind}: chaosctl list faults {kind}"
-        else:
-            hint = suggestion(key, sorted(keys))
-        self.diagnostics.add((*path, key), f"unknown key {toml_value(key)}.{hint}", at_key=True)
+            return f" It belongs to {join_names(faults)}. For the keys of {kind}: chaosctl list faults {kind}"
+        return suggestion(key, sorted(valid_keys))
+
+    def _tables_with_key(self, model: type[Table], key: str) -> list[str]:
+        """Return the names of the tables, other than `model`, in which this key would be valid."""
+        tables = [name for name, table in _MAIN_TABLES.items() if table is not model and key in fields_by_key(table)]
+        return tables + [f"{name}.options" for name, options in self.options.items() if key in options]
 
     def _belongs_elsewhere(self, model: type[Table], key: str, path: KeyPath) -> bool:
         """Return whether a key is valid at the top of the file, among the options, or in another kind of fault."""
         if path and key in Experiment.model_fields:
             return True
-        return self._is_option(key, path) or bool(self._faults_with(model, key))
+        return self._is_option(key, path) or bool(self._fault_kinds_with_key(model, key))
 
     def _is_option(self, key: str, path: KeyPath) -> bool:
         """Return whether a key is an option of this table. Then it is misplaced, and not misspelt."""
         return key in self.options.get(path_text(path), ())
 
-    def _faults_with(self, model: type[Table], key: str) -> list[str]:
+    def _fault_kinds_with_key(self, model: type[Table], key: str) -> list[str]:
         """If `model` is a fault, return the kinds of faults that have this key."""
         if not issubclass(model, FaultTable):
             return []
         return [name for name in self.catalogue.faults if key in self.catalogue.fault(name).model_fields]
 
-    def report(self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: TomlTable, path: KeyPath) -> str:
-        """Report one of pydantic's errors. Return its key, or "" if it concerns the whole table."""
-        if not error["loc"]:
+    def report(self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: TomlTable, path: KeyPath) -> None:
+        """Report one entry of pydantic's `ValidationError.errors()` for the table at `path`.
+
+        Its "loc" leads from the table to the invalid value: ("violates", 1) is the second item under that key.
+        """
+        if not error["loc"]:  # It concerns the whole table.
             if not self.diagnostics.has_error_at(*path):  # Otherwise this is probably a follow-up error.
-                self.diagnostics.add(path, explain(error, None, ()), at_key=True)
-            return ""
+                self.diagnostics.add(path, pydantic_error_text(error, annotation=None, constraints=()), at_key=True)
+            return
+
         key = str(error["loc"][0])
-        field = fields[key]
-        if error["type"] == "missing":
-            is_reported = key in raw or (not path and key in self.misplaced)
-            if not is_reported:
-                self.diagnostics.add((*path, key), "is missing." if path else _MISSING_MESSAGES[key], at_key=True)
-            return key
-        self._report_invalid_value(error, field, raw[key], (*path, key))
-        return key
+        if error["type"] != "missing":
+            self._report_invalid_value(error, fields[key], raw[key], (*path, key))
+            return
+
+        # A key that the file has is "missing" only because its invalid value was reported and dropped.
+        is_reported = key in raw or (not path and key in self.misplaced)
+        if not is_reported:
+            self.diagnostics.add((*path, key), "is missing." if path else _MISSING_MESSAGES[key], at_key=True)
 
     def _report_invalid_value(self, error: Mapping[str, Any], field: FieldInfo, value: Any, path: KeyPath) -> None:
         """Report an error in a field's value, at the innermost item of a list or table that it concerns."""
         error_path = path
         annotation = field.annotation
         for step in error["loc"][1:]:
-            item_type = element(annotation, step)
-            container_type = dict if isinstance(step, str) else list
-            fits_value = isinstance(value, container_type)
-            if item_type is None or not fits_value:
+            inner_type = None
+            if isinstance(step, int) and isinstance(value, list):
+                inner_type = list_item_type(annotation)
+            elif isinstance(step, str) and isinstance(value, dict):
+                inner_type = dict_value_type(annotation)
+            if inner_type is None:
                 continue  # pydantic inserts the name of a union's member into the path.
             error_path = (*error_path, step)
-            annotation = item_type
+            annotation = inner_type
             value = value[step]
 
+        # Our validators raise ValueError with a finished message. All other errors are pydantic's own. For a union it
+        # gives one error per member, and we give a single message that lists all members.
         is_from_our_validator = error["type"] == "value_error"
         if not is_from_our_validator and self.diagnostics.has_error_at(*error_path):
             return  # Already reported for another member of the union.
-        if not is_from_our_validator and len(members(annotation)) > 1:
-            message = wrong_type(annotation, field.metadata, value)
+        if not is_from_our_validator and len(union_members(annotation)) > 1:
+            message = wrong_type_text(annotation, field.metadata, value)
         else:
-            constraints = field.metadata if error_path == path else ()
-            message = explain(error, annotation, constraints)
+            constraints = field.metadata if error_path == path else ()  # They limit the field, not its items.
+            message = pydantic_error_text(error, annotation, constraints)
         self.diagnostics.add(error_path, message)
 
 

@@ -1,7 +1,11 @@
 """Builds the model's tables from parsed TOML, and recovers from errors so that one does not hide another.
 
 A misspelt key is reported and then treated as the key that was meant. An invalid value is reported and replaced by its
-default. Faults and latencies have a tag, `kind` or `distribution`, which selects their model first.
+default. So the result is always a complete `Experiment`, on which the later checks can look for more errors. If
+`diagnostics` has errors, it must not be run.
+
+A *model* is a pydantic class of model.py, and *raw* is a table as the TOML parser returns it. Faults and latencies have
+a *tag*, the key `kind` or `distribution`, which selects their model first: `kind = "crash"` selects the crash's class.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -12,28 +16,23 @@ from pydantic.fields import FieldInfo
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.model import (
-    DISTRIBUTIONS,
-    FaultTable,
-    Latency,
-    Table,
-)
-from chaosctl.experiment.suggestions import misspelling, nearest, unknown
+from chaosctl.experiment.model import DISTRIBUTIONS, FaultTable, Latency, Table
+from chaosctl.experiment.suggestions import find_misspelling, nearest_name, unknown_name_text
 from chaosctl.experiment.table_errors import TableErrors, fields_by_key
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.type_hints import element, members, wrong_type
-from chaosctl.experiment.values import TomlTable, parse_duration, toml_value
+from chaosctl.experiment.type_hints import dict_value_type, list_item_type, union_members, wrong_type_text
+from chaosctl.experiment.values import TomlTable, parse_duration, short_toml_text
 
 T = TypeVar("T", bound=Table)
 
 
-class _Dispatched(NamedTuple):
+class _SelectedModel(NamedTuple):
     """The model that a table's tag selects, and the table with its tag corrected."""
 
     model: type[Table]
     raw: TomlTable
     is_known: bool
-    """False if the tag matches no model. Then `model` is the base class, and unknown keys are not reported."""
+    """False if the tag matches no model. Then `model` is the base class, and we cannot tell which keys are unknown."""
 
 
 class TableBuilder:
@@ -46,68 +45,78 @@ class TableBuilder:
 
     def build(self, model: type[T], raw: TomlTable, path: KeyPath = ()) -> T:
         """Build a table and report its errors. Invalid fields get their default, or None if they have none."""
-        chosen, raw, is_known = self._dispatch(model, raw, path)
-        fields = fields_by_key(chosen)
+        subclass, raw, is_known = self._select_model(model, raw, path)
+        fields = fields_by_key(subclass)
         if is_known:
-            raw = self.errors.correct_keys(chosen, raw, path, list(fields))
+            raw = self.errors.correct_keys(subclass, raw, path, list(fields))
 
-        # Nested tables come first. They have reported their own errors when pydantic sees them.
-        built = {key: self._build_value(fields[key], raw[key], (*path, key)) for key in raw if key in fields}
-        values = {key: value for key, value in built.items() if value is not None}
+        # We build nested tables ourselves, so that each recovers from its own errors. pydantic then accepts them as
+        # they are. TOML has no null, so None can only mean that a value was invalid and has been reported.
+        values = {}
+        for key, raw_value in raw.items():
+            if key not in fields:
+                continue
+            value = self._build_value(fields[key], raw_value, (*path, key))
+            if value is not None:
+                values[key] = value
+
         try:
-            return cast("T", chosen.model_validate(values))
+            return cast("T", subclass.model_validate(values))
         except ValidationError as errors:
-            invalid = {self.errors.report(error, fields, raw, path) for error in errors.errors(include_url=False)}
+            for error in errors.errors(include_url=False):
+                self.errors.report(error, fields, raw, path)
+                if error["loc"]:  # Otherwise it concerns the whole table.
+                    values.pop(str(error["loc"][0]), None)
+        return cast("T", _with_fallbacks(subclass, values))
 
-        valid = {key: value for key, value in values.items() if key not in invalid}
-        return cast("T", _with_fallbacks(chosen, valid))
-
-    def _dispatch(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _Dispatched:
+    def _select_model(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _SelectedModel:
         """Select the subclass of a tagged model. Other models stay as they are."""
         if model is FaultTable:
-            return self._dispatch_on(raw, (*path, "kind"), "fault", self.catalogue.faults, self.catalogue.fault)
+            return self._select_by_tag(raw, (*path, "kind"), "fault", self.catalogue.faults, self.catalogue.fault)
         if model is Latency:
-            return self._dispatch_on(
+            return self._select_by_tag(
                 raw, (*path, "distribution"), "distribution", tuple(DISTRIBUTIONS), DISTRIBUTIONS.__getitem__
             )
-        return _Dispatched(model, raw, is_known=True)
+        return _SelectedModel(model, raw, is_known=True)
 
-    def _dispatch_on(
+    def _select_by_tag(
         self, raw: TomlTable, path: KeyPath, noun: str, names: tuple[str, ...], load: Callable[[str], type[Table]]
-    ) -> _Dispatched:
+    ) -> _SelectedModel:
         """Select a model by the tag at `path`, or by the closest valid name if the tag is misspelt."""
         key = str(path[-1])
-        written = misspelling(key, raw)
-        if written is not None:
-            raw = self.errors.rename_key(raw, written, key, path[:-1])
+        misspelt_key = find_misspelling(key, raw)
+        if misspelt_key is not None:
+            raw = self.errors.rename_key(raw, misspelt_key, key, path[:-1])
         tag = raw.get(key)
         if isinstance(tag, str) and tag in names:
-            return _Dispatched(load(tag), raw, is_known=True)
+            return _SelectedModel(load(tag), raw, is_known=True)
 
         if tag is None:
             self.diagnostics.add(path, f"is missing. Valid: {', '.join(sorted(names))}.", at_key=True)
         elif not isinstance(tag, str):
-            self.diagnostics.add(path, wrong_type(str, (), tag))
+            self.diagnostics.add(path, wrong_type_text(str, (), tag))
         else:
-            self.diagnostics.add(path, unknown(noun, tag, names))
-            closest = nearest(tag, names)
+            self.diagnostics.add(path, unknown_name_text(noun, tag, names))
+            closest = nearest_name(tag, names)
             if closest is not None:
-                return _Dispatched(load(closest), {**raw, key: closest}, is_known=True)
+                return _SelectedModel(load(closest), {**raw, key: closest}, is_known=True)
+
+        # The base class still checks the keys that all kinds share. The empty tag keeps pydantic from reporting it too.
         base_model = FaultTable if key == "kind" else Latency
-        return _Dispatched(base_model, {**raw, key: ""}, is_known=False)
+        return _SelectedModel(base_model, {**raw, key: ""}, is_known=False)
 
     def _build_value(self, field: FieldInfo, value: object, path: KeyPath) -> object:
         """Build the tables within a field's value. Return None if a table is required and the value is not one."""
-        alternatives = members(field.annotation)
+        alternatives = union_members(field.annotation)
         for member in alternatives:
             if _is_table(member):
                 return self._build_table(member, value, path, must_be_table=len(alternatives) == 1)
-            list_item = element(member, 0)
-            if _is_table(list_item):
-                return self._build_list(list_item, value, path)
-            dict_value = element(member, "")
-            if _is_table(dict_value) and isinstance(value, dict):
-                return self._build_named_tables(dict_value, value, path)
+            item_model = list_item_type(member)
+            if _is_table(item_model):
+                return self._build_list(item_model, value, path)
+            value_model = dict_value_type(member)
+            if _is_table(value_model) and isinstance(value, dict):
+                return self._build_named_tables(value_model, value, path)
         return value
 
     def _build_named_tables(self, model: type[Table], raw: TomlTable, path: KeyPath) -> dict[str, object]:
@@ -127,12 +136,13 @@ class TableBuilder:
             return self._constant_latency(value, path)
         if not must_be_table:
             return value
+
         if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
             name = _header_name(path)
             self.diagnostics.add((*path, 0), f"must be one table, not a list. Write [{name}].", at_key=True)
             return self.build(model, value[0], (*path, 0))
         hint = ' such as { distribution = "constant", mean = "5ms" }' if model is Latency else ""
-        self.diagnostics.add(path, f"must be a table{hint}, not {toml_value(value)}.")
+        self.diagnostics.add(path, f"must be a table{hint}, not {short_toml_text(value)}.")
         return None
 
     def _constant_latency(self, value: object, path: KeyPath) -> Latency | None:
@@ -151,12 +161,17 @@ class TableBuilder:
             self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
             return [self.build(model, value, path)]
         if not isinstance(value, list):
-            self.diagnostics.add(path, f"must be a list of tables, each under [[{name}]], not {toml_value(value)}.")
+            self.diagnostics.add(
+                path, f"must be a list of tables, each under [[{name}]], not {short_toml_text(value)}."
+            )
             return None
-        built = [
-            self._build_table(model, item, (*path, number), must_be_table=True) for number, item in enumerate(value)
-        ]
-        return [item for item in built if item is not None]
+
+        tables = []
+        for index, item in enumerate(value):
+            table = self._build_table(model, item, (*path, index), must_be_table=True)
+            if table is not None:
+                tables.append(table)
+        return tables
 
 
 def _is_table(annotation: object) -> TypeGuard[type[Table]]:
@@ -169,25 +184,30 @@ def _header_name(path: KeyPath) -> str:
 
 
 def _with_fallbacks(model: type[Table], values: TomlTable) -> Table:
-    """Construct a table from its valid `values`, with fallbacks for all other fields."""
+    """Construct a table from its valid `values`, with fallbacks for all other fields.
+
+    pydantic has rejected the table as a whole, so this skips its validation. That also skips its conversions, such as
+    "5s" to 5.0, so each value is converted on its own.
+    """
     fields: TomlTable = {}
     for name, field in model.model_fields.items():
         key = field.alias or name
-        fields[name] = _validated(field, values[key]) if key in values else _fallback(field)
+        fields[name] = _convert_to_field_type(field, values[key]) if key in values else _fallback(field)
     return model.model_construct(**fields)
 
 
 def _fallback(field: FieldInfo) -> object:
     """Return the replacement for an invalid or missing value: its default, a table of defaults, or None."""
-    kind = members(field.annotation)[0]
     if not field.is_required():
         return field.get_default(call_default_factory=True)
-    return _with_fallbacks(kind, {}) if _is_table(kind) else None
+    field_type = union_members(field.annotation)[0]
+    return _with_fallbacks(field_type, {}) if _is_table(field_type) else None
 
 
-def _validated(field: FieldInfo, value: object) -> object:
+def _convert_to_field_type(field: FieldInfo, value: object) -> object:
     """Convert a valid value to the field's type. Nested tables are already built."""
-    if isinstance(value, Table) or (isinstance(value, list) and any(isinstance(item, Table) for item in value)):
+    is_list_of_tables = isinstance(value, list) and any(isinstance(item, Table) for item in value)
+    if isinstance(value, Table) or is_list_of_tables:
         return value
     strict = ConfigDict(strict=True, arbitrary_types_allowed=True)
     return TypeAdapter(field.rebuild_annotation(), config=strict).validate_python(value)

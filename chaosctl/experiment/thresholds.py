@@ -5,9 +5,11 @@ import re
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.values import TomlTable, parse_duration, toml_value
+from chaosctl.experiment.values import TomlTable, parse_duration, short_toml_text
 
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}
+"""The units of time that a metric can have. The bounds of such a metric may be written as durations."""
+
 _PERCENT = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*%\s*")
 
 
@@ -17,6 +19,7 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
     if not isinstance(thresholds, list):
         return
+
     for number, threshold in enumerate(thresholds):
         metric = threshold.get("metric") if isinstance(threshold, dict) else None
         if isinstance(metric, str) and metric in catalogue.metrics():
@@ -41,15 +44,16 @@ def _in_unit(bound: object, metric: str, unit: str) -> object:
     if not isinstance(bound, str):
         return bound
     if unit not in UNITS_PER_SECOND:
-        raise ValueError(f"{metric} is a number of {unit}. Write a number, not {toml_value(bound)}.")
-    return round(parse_duration(bound) * UNITS_PER_SECOND[unit], 9)
+        raise ValueError(f"{metric} is a number of {unit}. Write a number, not {short_toml_text(bound)}.")
+    return round(parse_duration(bound) * UNITS_PER_SECOND[unit], 9)  # Removes floating-point noise.
 
 
 def _as_share(bound: object, metric: str) -> object:
     """Convert "95%" to 0.95. Raises ValueError for any other text, and for a share outside 0 to 1."""
-    percentage = _PERCENT.fullmatch(bound) if isinstance(bound, str) else None
-    share = float(percentage[1]) / 100 if percentage else bound
+    share = bound
+    if isinstance(bound, str) and (percentage := _PERCENT.fullmatch(bound)):
+        share = float(percentage[1]) / 100
     is_out_of_range = isinstance(share, int | float) and not 0 <= share <= 1
     if isinstance(share, str) or is_out_of_range:
-        raise ValueError(f'{metric} is a share. Write a number from 0 to 1 or "95%", not {toml_value(bound)}.')
+        raise ValueError(f'{metric} is a share. Write a number from 0 to 1 or "95%", not {short_toml_text(bound)}.')
     return share

@@ -4,18 +4,19 @@ The parser stops at the first syntax error. To make that one message count, we l
 line, such as a duration without quotes, and suggest the fix.
 """
 
+import codecs
 import re
 import stat
 from pathlib import Path
-from typing import Any
 
 import tomli
 
-from chaosctl.errors import BadInput, Diagnostic, cannot_read
-from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.suggestions import nearest
+from chaosctl.error_messages import cannot_read
+from chaosctl.errors import BadInput, Diagnostic
+from chaosctl.experiment.diagnostics import Diagnostics, diagnostic_without_line
+from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml_positions import Span
-from chaosctl.experiment.values import TomlTable
+from chaosctl.experiment.values import TomlTable, children
 
 MAX_FILE_BYTES = 1_000_000
 """A typical experiment has a few thousand."""
@@ -23,12 +24,14 @@ MAX_FILE_BYTES = 1_000_000
 MAX_DEPTH = 32
 """Maximum nesting of tables and lists. The model needs six levels."""
 
-_POSITION = re.compile(r" \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\)$")
+_ERROR_POSITION = re.compile(r" \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\)$")
+"""The end of tomli's messages, such as " (at line 3, column 7)"."""
 
-_TUPLE = re.compile(r"\('(.*?)',?\)")
+_TABLE_AS_TUPLE = re.compile(r"\('(.*?)',?\)")
 """How tomli names a table: ('faults',) or ('system', 'roles')."""
 
 _HEADER = re.compile(r"\s*\[\[?([^\[\]]*)\]\]?")
+"""A line that opens a table: `[system]` or `[[faults]]`."""
 
 _COMMON_ERRORS = (
     ("[\u201c\u201d\u2018\u2019]", 'Replace the typographic quotes by ".'),
@@ -40,7 +43,7 @@ _COMMON_ERRORS = (
     (r"=\s*(None|null|nil)\b", "TOML has no {0}. Remove the key."),
     (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write text in quotes: "{0}".'),
 )
-"""Regular expressions for invalid lines, each with its advice."""
+"""Regular expressions for invalid lines, each with its advice. `{0}` is the text that the group matched."""
 
 
 def read_file(path: Path) -> bytes:
@@ -53,8 +56,8 @@ def read_file(path: Path) -> bytes:
         with path.open("rb") as file:
             return file.read(MAX_FILE_BYTES + 1)
     except FileNotFoundError:
-        near = nearest(path.name, [entry.name for entry in path.parent.glob("*.toml")])
-        hint = f" Did you mean {path.parent / near}?" if near else ""
+        closest = nearest_name(path.name, [entry.name for entry in path.parent.glob("*.toml")])
+        hint = f" Did you mean {path.parent / closest}?" if closest else ""
         raise BadInput(f"{path}: no such file.{hint}") from None
     except OSError as error:
         raise cannot_read(path, error) from None
@@ -66,9 +69,9 @@ def decode(content: str | bytes, file: str) -> str:
     """Return the text without a byte order mark. Raises BadInput if it is too large or not UTF-8."""
     if len(content) > MAX_FILE_BYTES:
         raise BadInput(
-            [Diagnostic(file, 0, 0, "", f"is larger than {MAX_FILE_BYTES} bytes. Is this an experiment file?")]
+            [diagnostic_without_line(file, f"is larger than {MAX_FILE_BYTES} bytes. Is this an experiment file?")]
         )
-    text = content if isinstance(content, str) else _from_bytes(content, file)
+    text = content if isinstance(content, str) else _decode_utf8(content, file)
     return text.removeprefix("\ufeff")
 
 
@@ -89,29 +92,43 @@ def parse(text: str, diagnostics: Diagnostics) -> TomlTable:
     return data
 
 
-def _from_bytes(content: bytes, file: str) -> str:
-    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
-        raise BadInput([Diagnostic(file, 0, 0, "", "is UTF-16. Save the file as UTF-8.")])
+def _decode_utf8(content: bytes, file: str) -> str:
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise BadInput([diagnostic_without_line(file, "is UTF-16. Save the file as UTF-8.")])
     try:
         return content.decode()
     except UnicodeDecodeError as error:
-        before = content[: error.start].decode()
-        line = before.count("\n") + 1
-        column = len(before) - before.rfind("\n")
+        valid_text = content[: error.start].decode()
+        line = valid_text.count("\n") + 1
+        column = len(valid_text) - valid_text.rfind("\n")  # On the first line, `rfind` returns -1, which is right too.
         problem = f"is not UTF-8 (byte 0x{content[error.start]:02x}). Save the file as UTF-8."
-        raise BadInput([Diagnostic(file, line, column, "", problem)]) from None
+        raise BadInput([Diagnostic(file, line, column, path="", what=problem)]) from None
+
+
+def _depth(data: TomlTable) -> int:
+    """Return how many levels of tables and lists there are, without recursion: a hostile file has thousands."""
+    depth = 0
+    containers: list[object] = [data]
+    while containers:
+        depth += 1
+        values = [value for container in containers for _, value in children(container)]
+        containers = [value for value in values if isinstance(value, dict | list)]
+    return depth
+
+
+# From tomli's message to ours.
 
 
 def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
     """Report tomli's error at its position, with advice."""
-    match = _POSITION.search(error)
+    match = _ERROR_POSITION.search(error)
     if match is None:  # Only the error of int() has no position.
         diagnostics.add((), "has a number with thousands of digits.")
         return
-    problem = _TUPLE.sub(_as_header, error[: match.start()])
+    problem = _TABLE_AS_TUPLE.sub(_as_header, error[: match.start()])
     line, column = _error_position(match, diagnostics.lines)
     advice = _advice(problem, line, column, diagnostics.lines)
-    diagnostics.add_at(Span(line, column, 1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
+    diagnostics.add_at(Span(line, column, width=1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
 
 
 def _as_header(table: re.Match[str]) -> str:
@@ -152,22 +169,10 @@ def _duplicate_key_advice(text: str, line: int, lines: list[str]) -> str:
     """Name the earlier line of the same table that sets the key of the line `text`."""
     key = text.partition("=")[0].strip()
     for number in range(line - 1, 0, -1):
-        before = lines[number - 1]
-        if before.partition("=")[0].strip() == key and "=" in before:
+        earlier_line = lines[number - 1]
+        earlier_key, equals, _ = earlier_line.partition("=")
+        if equals and earlier_key.strip() == key:
             return f" Line {number} already sets {key}."
-        if _HEADER.match(before):
+        if _HEADER.match(earlier_line):
             break
     return " This key is already set."
-
-
-def _depth(data: TomlTable) -> int:
-    """Return how many levels of tables and lists there are, without recursion: a hostile file has thousands."""
-    depth = 0
-    level: list[Any] = [data]
-    while level:
-        depth += 1
-        children: list[object] = []
-        for container in level:
-            children += container.values() if isinstance(container, dict) else container
-        level = [value for value in children if isinstance(value, dict | list)]
-    return depth

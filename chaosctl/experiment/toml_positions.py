@@ -1,5 +1,8 @@
 """Finds the line and column of every key and value in a TOML document, which tomli does not report.
 
+Error messages need these positions to quote the offending line. For `at = "2s"` on line 9, in the first `[[faults]]`,
+`locate(text).values["faults", 0, "at"]` is `Span(line=9, column=6, width=4)`.
+
 The scanner assumes that tomli has accepted the text, so it does no error checking. It handles TOML 1.0, and the
 multi-line inline tables of TOML 1.1. It is recursive: the caller must limit the nesting depth.
 """
@@ -33,7 +36,7 @@ _STRING = re.compile(
     re.DOTALL,
 )
 
-_BARE = re.compile(r"[^,\]}#\n]*")
+_BARE_VALUE = re.compile(r"[^,\]}#\n]*")
 """A number, boolean or date: everything up to the next delimiter."""
 
 
@@ -72,7 +75,7 @@ def path_text(path: KeyPath) -> str:
 
 
 class _Scanner:
-    """A recursive-descent scanner. Each reading method advances `offset` past the construct that it reads."""
+    """A recursive-descent scanner. Each `read_` method advances `offset` past the construct that it reads."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -87,21 +90,23 @@ class _Scanner:
         self.skip_blank()
         while self.offset < len(self.text):
             if self.text[self.offset] == "[":
-                table = self.header()
+                table = self.read_header()
             else:
-                self.pair(table)
+                self.read_pair(table)
             self.skip_blank()
 
-    def header(self) -> KeyPath:
+    def read_header(self) -> KeyPath:
         """Read `[a.b]` or `[[a.b]]` and return the path of the table that it opens."""
         is_array = self.text.startswith("[[", self.offset)
         brackets = 2 if is_array else 1
         start = self.offset
         self.offset += brackets
-        parts = self.key()
+        parts = self.read_key()
         self.offset += brackets
         span = self.span(start, self.offset)
 
+        # The path needs the list indexes that a header leaves out. After the second `[[faults]]`, the header
+        # `[faults.when]` has the path ("faults", 1, "when"). A parent table keeps the position where it first appears.
         table: KeyPath = ()
         for number, part in enumerate(parts, 1):
             table = (*table, part)
@@ -113,10 +118,10 @@ class _Scanner:
         self.positions.keys[table] = span
         return table
 
-    def pair(self, table: KeyPath) -> None:
+    def read_pair(self, table: KeyPath) -> None:
         """Read `a.b = value` inside a table."""
         start = self.offset
-        parts = self.key()
+        parts = self.read_key()
         written_key = self.text[start : self.offset].rstrip()
         span = self.span(start, start + len(written_key))
 
@@ -126,43 +131,43 @@ class _Scanner:
             self.positions.keys.setdefault(path, span)
         self.offset += 1  # The equals sign.
         self.skip_blank()
-        self.value(path)
+        self.read_value(path)
 
-    def key(self) -> list[str]:
+    def read_key(self) -> list[str]:
         """Read a dotted key and return its parts."""
         parts = []
         while match := _KEY_PART.match(self.text, self.offset):
-            parts.append(_unquoted(match[1]))
+            parts.append(_unquote(match[1]))
             self.offset = match.end()
             if self.text[self.offset] != ".":
                 break
             self.offset += 1
         return parts
 
-    def value(self, path: KeyPath) -> None:
+    def read_value(self, path: KeyPath) -> None:
         """Read a value of any type and record its span."""
         start = self.offset
         opening = self.text[self.offset]
         if opening == "[":
-            self.entries("]", path)
+            self.read_entries("]", path)
         elif opening == "{":
-            self.entries("}", path)
+            self.read_entries("}", path)
         else:
-            match = _STRING.match(self.text, self.offset) or _BARE.match(self.text, self.offset)
+            match = _STRING.match(self.text, self.offset) or _BARE_VALUE.match(self.text, self.offset)
             assert match is not None, "a bare value may be empty, so the second pattern always matches"
             self.offset += len(match[0].rstrip())
         self.positions.values[path] = self.span(start, self.offset)
 
-    def entries(self, closing: str, path: KeyPath) -> None:
+    def read_entries(self, closing: str, path: KeyPath) -> None:
         """Read the entries of an array, or the pairs of an inline table, up to the closing bracket."""
         self.offset += 1
         number = 0
         self.skip_blank()
         while self.text[self.offset] != closing:
             if closing == "]":
-                self.value((*path, number))
+                self.read_value((*path, number))
             else:
-                self.pair(path)
+                self.read_pair(path)
             number += 1
             self.skip_blank()
             if self.text[self.offset] == ",":
@@ -183,7 +188,7 @@ class _Scanner:
         return Span(line, start - line_start + 1, max(1, min(end, line_end) - start))
 
 
-def _unquoted(part: str) -> str:
+def _unquote(part: str) -> str:
     """Remove the quotes from one part of a dotted key. Escape sequences are left to tomli."""
     if part[0] == "'" or (part[0] == '"' and "\\" not in part):
         return part[1:-1]

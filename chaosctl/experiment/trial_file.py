@@ -1,4 +1,14 @@
-"""Files of trials: `application = "shop.toml"`, and faults that each hit one request. `explore` writes them.
+"""Writes and reads the experiment files with which `chaosctl explore` reports a bug in an application.
+
+`explore` sends single requests to the user's programs, and injects a fault at one message of each request.
+A *trial* is one request with one fault. A file of trials names the application, and lists only the faults:
+
+    application = "shop.toml"
+
+    [[faults]]
+    kind = "crash"
+    request = "order"
+    when = { message = "COMMIT" }
 
 Such a file refers to the application's own file instead of copying it. So it has no secrets and no absolute paths, and
 still works after a fix that adds a service.
@@ -12,12 +22,12 @@ from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.overrides import apply_overrides
 from chaosctl.experiment.service_defaults import service_tables
 from chaosctl.experiment.toml import decode, parse, read_file
-from chaosctl.experiment.values import TomlTable, toml_text
+from chaosctl.experiment.values import TomlTable, toml_assignments
 
-INHERITED = ("system", "network", "recovery_timeout", "settle")
+INHERITED_KEYS = ("system", "network", "recovery_timeout", "settle")
 """The top-level keys that come from the application's file."""
 
-INHERITED_EXPECT = ("effects", "outcomes", "pending", "deadline")
+INHERITED_EXPECT_KEYS = ("effects", "outcomes", "pending", "deadline")
 """The keys of `[expect]` that come from it."""
 
 CLIENT_TIMEOUT = "3s"
@@ -27,26 +37,34 @@ CLIENT_TIMEOUT = "3s"
 def trial_file(name: str, application: str, overrides: Sequence[str], fault: TomlTable | None, about: str = "") -> str:
     """Return the text of a file with at most one trial. `about` is its description."""
     keys = {"name": name, "description": about, "application": application, "set": list(overrides)}
-    lines = [f"{key} = {toml_text(value)}" for key, value in keys.items() if value]
+    lines = toml_assignments({key: value for key, value in keys.items() if value})
     if fault is not None:
-        lines += ["", "[[faults]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
+        lines += ["", "[[faults]]", *toml_assignments(fault)]
     return "\n".join(lines) + "\n"
 
 
 def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
-    """Return the file that `application` names, if any. One of that name beside this file wins. Raises BadInput."""
+    """Return the file that `application` names, or None if there is no such key. Raises BadInput.
+
+    For "../../shop.toml", we first look for shop.toml beside this file. So the user can copy a file of trials next to
+    the application's file without correcting the path.
+    """
     if "application" not in data:
         if "set" in data:
             diagnostics.add(("set",), "needs `application`.", at_key=True)
         return None
-    given = str(data["application"])
+
+    declared_path = str(data["application"])
     folder = Path(diagnostics.file).parent
-    candidates = (folder / Path(given).name, folder / given)
+    candidates = (folder / Path(declared_path).name, folder / declared_path)
     application_file = next((path for path in candidates if path.is_file()), None)
     if application_file is None:
-        diagnostics.add(("application",), f"no such file: {given}. Write its path, relative to this file.")
+        diagnostics.add(("application",), f"no such file: {declared_path}. Write its path, relative to this file.")
     elif "application" in _read(application_file):
-        diagnostics.add(("application",), f"{given} is a file of trials too. Name the file with [system.services].")
+        diagnostics.add(
+            ("application",), f"{declared_path} is a file of trials too. Name the file with [system.services]."
+        )
+
     overrides = data.get("set", [])
     if not isinstance(overrides, list) or not all(isinstance(override, str) for override in overrides):
         diagnostics.add(("set",), 'must be a list such as ["system.environment.MODE=test"].')
@@ -55,21 +73,27 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
 
 
 def with_application(data: TomlTable, file: Path) -> TomlTable:
-    """Return `data` with the system and the effects of a valid experiment file. Raises BadInput if it has none."""
+    """Return `data` with the system and the effects of the application's `file`, which must be valid.
+
+    An effect is what a request must cause, such as a row in a table. Raises BadInput if the file has none.
+    """
     application = _read(file)
     apply_overrides(application, data.get("set", []))
     if not application.get("expect", {}).get("effects"):
         raise BadInput(f"{file}: following one request needs [expect.effects]. Use `run`.")
 
     # Programs start relative to the application's file, which may be in another folder than this one.
+    # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
     for service in service_tables(application["system"]):
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
 
-    inherited = {key: value for key, value in application.items() if key in INHERITED}
-    inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT}
+    inherited = {key: value for key, value in application.items() if key in INHERITED_KEYS}
+    inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT_KEYS}
     timeout = application.get("workload", {}).get("timeout", CLIENT_TIMEOUT)
-    inherited["workload"] = {"rate": 0, "timeout": timeout}
+    inherited["workload"] = {"rate": 0, "timeout": timeout}  # Clients send only the requests of the trials.
+    # Trials run one at a time, and each waits for the recovery. So the run needs no grace period after the last one.
+    # The empty list keeps a file without a trial from getting the default faults.
     inherited |= {"stepwise": True, "grace": "0s", "faults": []}
 
     own = {key: value for key, value in data.items() if key not in ("application", "set")}

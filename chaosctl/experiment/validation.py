@@ -1,42 +1,50 @@
 """Semantic checks of an experiment's top-level keys, `[system]`, `[network]`, `[workload]` and `[expect]`.
 
 They find errors in files whose types are correct, such as a role on a node that does not exist. Each check reports to
-`scope.diagnostics`. Required fields may be None here, if tables.py has already rejected their values.
+`scope.diagnostics`. Required fields may be None here, if tables.py has already rejected their values. Many checks first
+ask `has_error_at`, so that one mistake gives only one message.
+
+A *pattern* is a protocol that chaosctl runs itself, such as Paxos. Its *placement* says which nodes have which of its
+roles. A *broken variant* is the pattern with a deliberate bug.
 """
 
 import re
 
-from chaosctl.experiment.measurable import unmeasurable
+from chaosctl.experiment.measurable import threshold_errors
 from chaosctl.experiment.model import Threshold, is_client
 from chaosctl.experiment.options import reject_dates
-from chaosctl.experiment.scope import RESERVED, Scope
-from chaosctl.experiment.suggestions import listing, unknown
+from chaosctl.experiment.scope import RESERVED_NODE_NAMES, Scope
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import duration_text
-from chaosctl.registry import is_own_file
+from chaosctl.user_code import is_user_file
 
 MAX_NODES = 100
 """With more nodes, a run would measure the machine and not the system."""
 
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+MAX_NAME_CHARS = 100
+
+NAME_SYNTAX = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{MAX_NAME_CHARS - 1}}}")
+"""The name of an experiment or a node. Both become names of folders."""
 
 
 def check_top_level(scope: Scope) -> None:
     """Check the name, the duration, the client timeout and the highlighted metrics."""
     experiment = scope.experiment
     diagnostics = scope.diagnostics
-    if experiment.name is not None and not _NAME.fullmatch(experiment.name):
-        slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:100]
+    if experiment.name is not None and not NAME_SYNTAX.fullmatch(experiment.name):
+        slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:MAX_NAME_CHARS]
         hint = f', such as "{slug}"' if slug else ""
         diagnostics.add(("name",), f"must consist of letters, digits and hyphens{hint}.")
     if experiment.duration == 0:
         diagnostics.add(("duration",), "must be more than 0. It is how long the workload runs.")
     if experiment.workload.timeout == 0:
         diagnostics.add(("workload", "timeout"), "must be more than 0.")
+
+    metrics = scope.catalogue.metrics()
     for index, metric in enumerate(experiment.highlight or []):
-        metrics = scope.catalogue.metrics()
         if metric not in metrics:
-            diagnostics.add(("highlight", index), unknown("metric", metric, sorted(metrics)))
+            diagnostics.add(("highlight", index), unknown_name_text("metric", metric, sorted(metrics)))
 
 
 def check_system(scope: Scope) -> None:
@@ -51,8 +59,8 @@ def check_system(scope: Scope) -> None:
     _check_quorums(scope)
     _check_replication(scope)
     if system.broken is not None and pattern is not None and system.broken not in pattern.broken:
-        diagnostics.add(("system", "broken"), unknown("broken variant", system.broken, tuple(pattern.broken)))
-    if system.pattern is None and system.is_yours:
+        diagnostics.add(("system", "broken"), unknown_name_text("broken variant", system.broken, tuple(pattern.broken)))
+    if system.pattern is None and system.is_external:
         _reject_pattern_keys(scope)
 
 
@@ -78,11 +86,13 @@ def check_workload(scope: Scope) -> None:
     kinds = scope.catalogue.workloads
     if workload.kind is None:
         if scope.experiment.system.command is not None and not diagnostics.has_error_at("workload", "kind"):
-            diagnostics.add(("workload", "kind"), f"is missing. Choose what clients do: {listing(kinds)}.", at_key=True)
+            diagnostics.add(
+                ("workload", "kind"), f"is missing. Choose what clients do: {join_names(kinds)}.", at_key=True
+            )
     elif workload.kind not in kinds:
-        diagnostics.add(("workload", "kind"), unknown("workload", workload.kind, kinds))
-    elif pattern is not None and workload.kind not in pattern.workloads and not is_own_file(workload.kind):
-        supported = listing(pattern.workloads)
+        diagnostics.add(("workload", "kind"), unknown_name_text("workload", workload.kind, kinds))
+    elif pattern is not None and workload.kind not in pattern.workloads and not is_user_file(workload.kind):
+        supported = join_names(pattern.workloads)
         diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {supported}.')
     _check_script(scope)
 
@@ -94,7 +104,7 @@ def check_expect(scope: Scope) -> None:
     for key in ("violates", "checks"):
         for number, name in enumerate(getattr(expect, key)):
             if name not in scope.catalogue.checks:
-                diagnostics.add(("expect", key, number), unknown("check", name, scope.catalogue.checks))
+                diagnostics.add(("expect", key, number), unknown_name_text("check", name, scope.catalogue.checks))
     if expect.violates and expect.verdict != "fail" and not diagnostics.has_error_at("expect", "verdict"):
         diagnostics.add(("expect", "violates"), 'needs verdict = "fail".', at_key=True)
 
@@ -107,27 +117,31 @@ def check_expect(scope: Scope) -> None:
         _check_threshold(scope, threshold, ("expect", "thresholds", number))
 
 
+# The parts of `[system]`.
+
+
 def _check_system_choice(scope: Scope) -> None:
     """Require exactly one of `pattern`, `command`, `service` and `services`."""
     system = scope.experiment.system
     diagnostics = scope.diagnostics
     names = scope.catalogue.patterns
-    given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
+    given_keys = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
     if system.services:
-        given.append("services")
+        given_keys.append("services")
 
-    if len(given) > 1:
+    if len(given_keys) > 1:
         problem = "a system has a pattern, a command or a service, and only one of them."
-        diagnostics.add(("system", given[1]), problem, at_key=True)
-    elif not given and not diagnostics.has_error_at("system"):
-        diagnostics.add(("system",), f"needs a pattern ({listing(names)}), a command or a service.", at_key=True)
+        diagnostics.add(("system", given_keys[1]), problem, at_key=True)
+    elif not given_keys and not diagnostics.has_error_at("system"):
+        diagnostics.add(("system",), f"needs a pattern ({join_names(names)}), a command or a service.", at_key=True)
     if system.pattern is not None and system.pattern not in names:
-        diagnostics.add(("system", "pattern"), unknown("pattern", system.pattern, names))
+        diagnostics.add(("system", "pattern"), unknown_name_text("pattern", system.pattern, names))
     if system.command is not None and not any(system.command):
         diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
 
 
 def _reject_pattern_keys(scope: Scope) -> None:
+    """Report the keys of `[system]` that mean nothing for the user's own nodes or services."""
     for key in ("broken", "roles", "options"):
         if getattr(scope.experiment.system, key):
             problem = "only patterns have this key. Pass arguments to your own node instead."
@@ -151,57 +165,66 @@ def _check_nodes(scope: Scope) -> None:
             diagnostics.add((*path, number), problem)
 
 
-def _node_name_error(scope: Scope, name: str, example: str) -> str:
-    """Return why no node can have this name, or "" if it is valid."""
-    if name in RESERVED or is_client(name):
+def _node_name_error(scope: Scope, name: str, example: str) -> str | None:
+    """Return why no node can have this name, or None if it is valid."""
+    if name in RESERVED_NODE_NAMES or is_client(name):
         return f'"{name}" is a reserved name. Use another one, such as {example}.'
     if scope.roles and name in scope.roles:
         return f'"{name}" is a role of this pattern. Use another name, such as {example}.'
-    if not _NAME.fullmatch(name):
+    if not NAME_SYNTAX.fullmatch(name):
         return f'"{name}" is not a valid name. Use letters, digits and hyphens, such as "n1".'
-    return ""
+    return None
 
 
 def _check_quorums(scope: Scope) -> None:
-    """Check that the quorums of both phases are possible and intersect (Howard et al., "Flexible Paxos", 2016)."""
+    """Check that the quorums of both phases are possible and intersect (Howard et al., "Flexible Paxos", 2016).
+
+    A quorum of phase 1 elects a leader, and one of phase 2 decides a value. They must share a node, or a new leader may
+    miss a decision. Of five voters, quorums of 4 and 2 always share one, but quorums of 3 and 2 need not.
+    """
     system = scope.experiment.system
     pattern = scope.pattern
     nodes = scope.nodes
     if pattern is None or pattern.quorum is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
     hosts = pattern.place(list(nodes), system.roles)
-    members = len(hosts[pattern.quorum_role] if pattern.quorum_role else nodes)
-    phase_1, phase_2 = pattern.options(**system.options).quorums(pattern.quorum(members))
+    voter_count = len(hosts[pattern.quorum_role] if pattern.quorum_role else nodes)
+    phase_1, phase_2 = pattern.options(**system.options).quorums(pattern.quorum(voter_count))
+
     path: KeyPath = ("system", "options")
     for size in (phase_1, phase_2):
-        if not 1 <= size <= members:
-            scope.diagnostics.add(path, f"a quorum must have 1 to {members} nodes, not {size}.", at_key=True)
+        if not 1 <= size <= voter_count:
+            scope.diagnostics.add(path, f"a quorum must have 1 to {voter_count} nodes, not {size}.", at_key=True)
             return
-    if phase_1 + phase_2 <= members:
+    if phase_1 + phase_2 <= voter_count:
         scope.diagnostics.add(
             path,
             f"quorums of {phase_1} (phase 1) and {phase_2} (phase 2) nodes may not overlap. "
-            f"Their sum must be more than {members}.",
+            f"Their sum must be more than {voter_count}.",
             at_key=True,
         )
 
 
 def _check_replication(scope: Scope) -> None:
-    """Check the replication factor `n` and the quorums `r` and `w` against the number of replicas."""
+    """Check the options of Dynamo-style replication, if the pattern has them.
+
+    Each key is stored on `n` replicas, by default on all. A read waits for `r` of these, and a write for `w`.
+    """
     system = scope.experiment.system
     pattern = scope.pattern
     nodes = scope.nodes
     if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
-    if "n" not in pattern.options.__struct_fields__:
+    if "n" not in pattern.options.__struct_fields__ or "replica" not in pattern.roles:
         return
-    replicas = len(pattern.place(list(nodes), system.roles)["replica"])
-    factor = system.options.get("n") or replicas
-    for name, maximum in (("n", replicas), ("r", factor), ("w", factor)):
+
+    replica_count = len(pattern.place(list(nodes), system.roles)["replica"])
+    replication_factor = system.options.get("n") or replica_count
+    maximums = {"n": replica_count, "r": replication_factor, "w": replication_factor}
+    for name, maximum in maximums.items():
         if system.options.get(name, 0) > maximum:
-            scope.diagnostics.add(
-                ("system", "options", name), f"must be at most {maximum}: there are no more replicas."
-            )
+            problem = f"must be at most {maximum}: there are no more replicas."
+            scope.diagnostics.add(("system", "options", name), problem)
 
 
 def _check_roles(scope: Scope) -> None:
@@ -211,7 +234,7 @@ def _check_roles(scope: Scope) -> None:
     for role, nodes in scope.experiment.system.roles.items():
         path: KeyPath = ("system", "roles", role)
         if role not in scope.pattern.roles:
-            scope.diagnostics.add(path, unknown("role", role, tuple(scope.pattern.roles)), at_key=True)
+            scope.diagnostics.add(path, unknown_name_text("role", role, tuple(scope.pattern.roles)), at_key=True)
         if not nodes and not scope.diagnostics.has_error_at(*path):
             scope.diagnostics.add(path, "must have at least 1 node. Remove the role to use the default.")
         for number, node in enumerate(nodes):
@@ -227,9 +250,14 @@ def _check_placement(scope: Scope) -> None:
     nodes = scope.nodes
     if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
-    for role, reason in pattern.misplaced(list(nodes), pattern.place(list(nodes), system.roles)):
-        path: KeyPath = ("system", "roles", role) if role in system.roles else ("system", "nodes")
-        scope.diagnostics.add(path, reason, at_key=role not in system.roles)
+    for role, reason in pattern.placement_errors(list(nodes), pattern.place(list(nodes), system.roles)):
+        if role in system.roles:
+            scope.diagnostics.add(("system", "roles", role), reason)
+        else:  # The default placement follows from the nodes.
+            scope.diagnostics.add(("system", "nodes"), reason, at_key=True)
+
+
+# The parts of `[workload]` and `[expect]`.
 
 
 def _check_script(scope: Scope) -> None:
@@ -237,14 +265,15 @@ def _check_script(scope: Scope) -> None:
     diagnostics = scope.diagnostics
     for number, step in enumerate(scope.experiment.workload.script):
         path: KeyPath = ("workload", "script", number)
-        if (step.at is None) == (step.when is None) and not diagnostics.has_error_at(*path):
+        has_one_start = (step.at is None) != (step.when is None)
+        if not has_one_start and not diagnostics.has_error_at(*path):
             diagnostics.add(path, "needs either `at` or `when`.", at_key=True)
         if step.at is not None and scope.experiment.duration is not None and step.at >= scope.experiment.duration:
             end = duration_text(scope.experiment.duration)
             diagnostics.add((*path, "at"), f"is after the end of the workload, which runs for {end}.")
         if step.node is not None:
             scope.check_node(step.node, (*path, "node"))
-        if step.f is not None:
+        if step.f is not None:  # `f` names the operation, as in Jepsen's histories.
             scope.check_operation(step.f, (*path, "f"))
         reject_dates(step.value, (*path, "value"), diagnostics)
 
@@ -257,12 +286,13 @@ def _check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
     if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:
         diagnostics.add((*path, "min"), f"min is above max ({threshold.max:g}).")
+
     if threshold.metric is None:
         return
     if threshold.metric not in metrics:
-        diagnostics.add((*path, "metric"), unknown("metric", threshold.metric, sorted(metrics)))
+        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, sorted(metrics)))
         return
     if threshold.f is not None and "f" in metrics[threshold.metric]:
         scope.check_operation(threshold.f, (*path, "f"))
-    for key, reason in unmeasurable(scope, threshold):
+    for key, reason in threshold_errors(scope, threshold).items():
         diagnostics.add((*path, key), reason)

@@ -1,9 +1,14 @@
-"""Durations and random ranges in experiment files, and the formatting of values as TOML."""
+"""The values in an experiment file: durations, random ranges of them, and how to write any value as TOML.
+
+A file writes every duration with a unit, such as "250ms", and the code holds it as a float in seconds. Where a time may
+be random, the file can write `{ random = ["2s", "5s"] }`, which becomes a `Range`. Both conversions are exact in each
+direction, so an experiment that is saved and loaded again runs the same simulation.
+"""
 
 import json
 import re
 from collections.abc import Iterator
-from datetime import time
+from datetime import date, datetime, time
 from decimal import Decimal
 from random import Random
 from typing import Annotated, Any, NamedTuple
@@ -13,7 +18,7 @@ from pydantic import BeforeValidator, PlainSerializer, WithJsonSchema
 TomlTable = dict[str, Any]
 """A table as the TOML parser returns it, before validation."""
 
-UNITS = {
+SECONDS_PER_UNIT = {
     "ns": Decimal("1e-9"),
     "us": Decimal("1e-6"),
     "ms": Decimal("1e-3"),
@@ -31,7 +36,7 @@ MAX_SHOWN_CHARS = 60
 
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
 
-_EXPECTED = 'must be a duration with a unit, such as "250ms", "5s" or "2m"'
+_EXPECTED_DURATION = 'must be a duration with a unit, such as "250ms", "5s" or "2m"'
 
 _EXPECTED_RANGE = 'must be a duration or a range such as { random = ["2s", "5s"] }.'
 
@@ -41,24 +46,49 @@ _INVISIBLE = re.compile("[\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
+# Durations.
+
+
 def parse_duration(value: object) -> float:
     """Parse a string such as "250ms" as seconds. Raises ValueError with a message for the user."""
     match = _DURATION.fullmatch(value.strip()) if isinstance(value, str) else None
     if match is None:
-        raise ValueError(f"{_EXPECTED}, not {toml_value(value)}.{_advice(value)}")
+        raise ValueError(f"{_EXPECTED_DURATION}, not {short_toml_text(value)}.{_duration_advice(value)}")
     amount, unit = match.groups()
-    seconds = float(Decimal(amount) * UNITS[unit])
+    seconds = float(Decimal(amount) * SECONDS_PER_UNIT[unit])
     if seconds > MAX_DURATION_S:
-        raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {toml_value(value)}.")
+        raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {short_toml_text(value)}.")
     return seconds
 
 
+def _duration_advice(value: object) -> str:
+    """Return a hint for a common way to miswrite a duration, with a leading space, or ""."""
+    if isinstance(value, time):
+        since_midnight = datetime.combine(date.min, value) - datetime.combine(date.min, time.min)
+        return f' TOML reads this as a time of day. Write "{duration_text(since_midnight.total_seconds())}".'
+    if isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < MAX_DURATION_S:
+        return f' For seconds, write "{value}s".'
+    if not isinstance(value, str):
+        return ""
+
+    text = value.strip()
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
+        return f' For seconds, write "{text}s".'
+    if text.startswith("-"):
+        return " It cannot be negative."
+    return " Write one number and one unit: ns, us, ms, s, m or h." if re.match(r"[0-9]", text) else ""
+
+
 def duration_text(seconds: float) -> str:
-    """Return a short string with a unit that reads back as exactly these seconds."""
+    """Return a short string with a unit that reads back as exactly these seconds.
+
+    It uses the largest unit in which the amount is at least 1 and needs at most three decimals. So 90 s is "1.5m", but
+    100 s stays "100s", because "1.667m" would be another duration.
+    """
     for unit in ("h", "m", "s", "ms", "us", "ns"):
-        amount = round(seconds / float(UNITS[unit]), 3)
+        amount = round(seconds / float(SECONDS_PER_UNIT[unit]), 3)
         digits = f"{amount:.3f}"
-        is_exact = float(Decimal(digits) * UNITS[unit]) == seconds
+        is_exact = float(Decimal(digits) * SECONDS_PER_UNIT[unit]) == seconds
         if amount >= 1 and is_exact:
             return digits.rstrip("0").rstrip(".") + unit
     # No unit gives it exactly with three decimals. Write all digits, without an exponent.
@@ -71,6 +101,9 @@ Duration = Annotated[
     float, BeforeValidator(parse_duration), PlainSerializer(duration_text), WithJsonSchema(_DURATION_SCHEMA)
 ]
 """A field in seconds, which the file writes with a unit."""
+
+
+# Random ranges.
 
 
 class Range(NamedTuple):
@@ -120,7 +153,7 @@ _RANGE_SCHEMA = {
     "additionalProperties": False,
 }
 
-Moment = Annotated[
+DurationRange = Annotated[
     Range,
     BeforeValidator(parse_range),
     PlainSerializer(range_value),
@@ -129,23 +162,31 @@ Moment = Annotated[
 """A field that is either a duration or `{ random = [LOW, HIGH] }`."""
 
 
+# Any TOML value.
+
+
 def toml_text(value: object) -> str:
     """Return a value as TOML writes it on one line: strings, numbers, lists, inline tables."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
         quoted = json.dumps(value, ensure_ascii=False)  # TOML accepts these escapes of JSON.
-        return _INVISIBLE.sub(_escaped, quoted)
+        return _INVISIBLE.sub(_unicode_escape, quoted)
     if isinstance(value, list | tuple):
         return "[" + ", ".join(toml_text(item) for item in value) + "]"
     if isinstance(value, dict):
-        pairs = ", ".join(f"{toml_key(key)} = {toml_text(item)}" for key, item in value.items())
+        pairs = ", ".join(toml_assignments(value))
         return f"{{ {pairs} }}" if pairs else "{}"
     return str(value)
 
 
-def _escaped(match: re.Match[str]) -> str:
+def _unicode_escape(match: re.Match[str]) -> str:
     return f"\\U{ord(match[0]):08x}"
+
+
+def toml_assignments(table: TomlTable) -> list[str]:
+    """Return `key = value` for each entry of a table."""
+    return [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items()]
 
 
 def toml_key(key: str) -> str:
@@ -153,7 +194,7 @@ def toml_key(key: str) -> str:
     return key if _BARE_KEY.fullmatch(key) else toml_text(key)
 
 
-def toml_value(value: object) -> str:
+def short_toml_text(value: object) -> str:
     """Return a value in TOML syntax, truncated for use in an error message."""
     text = toml_text(value)
     return text if len(text) <= MAX_SHOWN_CHARS else text[: MAX_SHOWN_CHARS - len("...")] + "..."
@@ -165,19 +206,3 @@ def children(value: object) -> Iterator[tuple[str | int, object]]:
         yield from value.items()
     elif isinstance(value, list):
         yield from enumerate(value)
-
-
-def _advice(value: object) -> str:
-    """Return a hint for a common way to miswrite a duration, with a leading space, or ""."""
-    if isinstance(value, time):
-        seconds = value.hour * 3600 + value.minute * 60 + value.second + value.microsecond / 1e6
-        return f' TOML reads this as a time of day. Write "{duration_text(seconds)}".'
-    if isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < MAX_DURATION_S:
-        return f' For seconds, write "{value}s".'
-    if not isinstance(value, str):
-        return ""
-    if re.fullmatch(r"\s*[0-9]+(\.[0-9]+)?\s*", value):
-        return f' For seconds, write "{value.strip()}s".'
-    if value.lstrip().startswith("-"):
-        return " It cannot be negative."
-    return " Write one number and one unit: ns, us, ms, s, m or h." if re.match(r"\s*[0-9]", value) else ""

@@ -25,18 +25,22 @@ class Command(Fault):
     timeout: Duration = Field(10.0, gt=0)
     """Longest time that each of the two may take."""
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         """Return no kinds of target: the command chooses its own."""
         return ()
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str:  # noqa: ARG002 - only the command knows its target.
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:  # noqa: ARG002 - it has no target.
         occurrence.details = {"start": self.start}
         if self.end:
             occurrence.details["end"] = self.end
-        return ""
+        return None
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Run `start`. Its real effect is unknown, so the program's name stands in for the affected nodes."""
+        """Run `start`, and count the program as affected.
+
+        A fault that affects nothing makes the verdict unknown. We cannot see which nodes the program disturbs, so we
+        record its name in their place.
+        """
         nodes.control.begin_command(occurrence.number, self.start, self.end, self.timeout)
         occurrence.affected.add(self.start[0])
 

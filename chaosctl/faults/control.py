@@ -1,15 +1,20 @@
-"""The interface through which faults act on a run. The runner implements it, so faults work in both runtimes.
+"""The interface through which faults act on a run. The runner implements it.
+
+Faults use nothing else, so the same fault works in a simulation and on real processes.
 
 No method blocks. Consequences, such as the start of a restarted node, reach the `Schedule` later.
 """
 
 from collections.abc import Callable
 from random import Random
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
-from chaosctl.network.network import Effect
+from chaosctl.network.effect import Effect
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import Message
+
+DiskAfterCrash = Literal["keep", "lose-unsynced", "lose-tail", "wipe"]
+"""What a crash leaves on a node's disk, from least to most data lost. `Crash.disk` explains the values."""
 
 
 class Control(Protocol):
@@ -21,9 +26,11 @@ class Control(Protocol):
     placement: dict[str, tuple[str, ...]]
     """The nodes that host each role."""
     has_labels: bool
-    """Whether the system is an application, whose messages have labels."""
+    """Whether chaosctl parses the TCP traffic of a user's services into messages with labels, such as "COMMIT"."""
     random: Random
     """The generator for all random choices of faults."""
+
+    # Time, and the state of the nodes.
 
     def now_ns(self) -> int:
         """Return the run time since the workload started."""
@@ -37,6 +44,8 @@ class Control(Protocol):
     def live(self) -> list[str]:
         """Return the nodes and servers that are up, paused ones included."""
 
+    # Nodes and servers.
+
     def crash(self, node: str) -> None:
         """Kill a node. Messages in transit to it are dropped on arrival."""
 
@@ -46,8 +55,8 @@ class Control(Protocol):
     def cut_power(self, node: str) -> None:
         """Discard the unsynced writes of a killed node."""
 
-    def restart(self, node: str, disk: str = "keep", lost: int = 1) -> None:
-        """Start a killed node as soon as it has exited. See `Crash` for `disk` and `lost`."""
+    def restart(self, node: str, disk: DiskAfterCrash = "keep", lost: int = 1) -> None:
+        """Start a killed node as soon as it has exited. With "lose-tail", its disk forgets the last `lost` syncs."""
 
     def pause(self, node: str) -> None:
         """Stop a node. Its clock keeps running, and its messages queue."""
@@ -65,7 +74,9 @@ class Control(Protocol):
         """Send a node a control message, such as `Clock` or `Disk`, bypassing the network."""
 
     def arm(self, node: str, point: ArmedPoint) -> None:
-        """Arm a named point on a node, for this and later incarnations."""
+        """Tell a node to crash, stall or report when it reaches a named step in its code. This outlasts restarts."""
+
+    # The programs of a `command` fault.
 
     def begin_command(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
         """Run `start`, and arrange for `end` to run even if chaosctl exits. Each may take `timeout` seconds."""
@@ -73,11 +84,16 @@ class Control(Protocol):
     def end_command(self, occurrence: int) -> None:
         """Run the `end` program of an occurrence."""
 
+    # The network.
+
     def add_effect(self, effect: Effect) -> None:
-        """Apply an effect to messages from now on."""
+        """Apply an effect from now on. An effect selects messages, and drops, delays or duplicates them."""
 
     def remove_effect(self, effect: Effect) -> None:
         """End an effect, and release the messages that it held."""
 
     def home(self, name: str) -> str | None:
-        """Return the node whose side of a partition a node or client is on, or None for a service."""
+        """Return the node that decides on which side of a partition `name` is.
+
+        For a node, that is the node itself. For a client, it is the node that the client talks to. A service has none.
+        """

@@ -2,8 +2,10 @@
 
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
 
-The *ends* of a message are its sender and receiver. In a pattern, a message is named by its type. In an application it
-is named by a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)".
+The *ends* of a message are its sender and receiver. In a built-in pattern, a message is named by its type. An
+*application*, a user's own services, exchanges bytes over TCP. There a message is named by a *label* that chaosctl
+reads from the traffic, such as "COMMIT (INSERT orders)". Only the kinds that set `can_hit_one_message`, delay and
+reset, can pick such a message out of its stream.
 """
 
 from typing import Any, Literal, Self
@@ -11,25 +13,27 @@ from typing import Any, Literal, Self
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.latency import Fixed, sampler
+from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import Latency, Match, When
-from chaosctl.experiment.values import Duration, Moment, Range
+from chaosctl.experiment.values import Duration, DurationRange, Range
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import (
     Target,
-    in_order,
     is_among,
     is_leader_missing,
     is_single_name,
-    matcher,
-    resolve,
+    name_matcher,
     resolve_ends,
-    words_of,
+    resolve_target,
+    sort_nodes,
+    target_names,
 )
+from chaosctl.network.effect import Effect, MessageFilter
 from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.network import OPAQUE, Effect, MessageFilter
+from chaosctl.network.network import TCP_DATA
+from chaosctl.units import to_ns
 
 
 class LinkFault(Fault):
@@ -69,30 +73,40 @@ class LinkFault(Fault):
             raise ValueError("write the message type inside `match`: match = { message = ... }.")
         return self
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         return ("node", "service")
 
     def ends_at(self) -> When | None:
         return self.until
 
     def selects_only_its_trigger(self) -> bool:
-        wider = (self.target, self.source, self.dest, self.message, self.match, self.duration, self.until, self.every)
-        return self.can_aim and bool(self.when and self.when.message) and all(key is None for key in wider)
+        """Return whether the fault affects only the message that fires its trigger.
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str:
+        For example, a reset with nothing but `when = { message = "COMMIT" }` hits that one commit. If the fault also
+        selects messages or has a duration, the trigger merely starts it.
+        """
+        if not self.can_hit_one_message or self.when is None or not self.when.message:
+            return False
+        selectors = (self.target, self.source, self.dest, self.message, self.match)
+        timing = (self.duration, self.until, self.every)
+        return all(value is None for value in (*selectors, *timing))
+
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
         if occurrence.message is not None and self.selects_only_its_trigger():
             self._aim_at_message(occurrence.message, occurrence, control)
-            return ""
+            return None
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
 
         occurrence.details = self.details()
-        concerns = self._select(occurrence, control)
-        if concerns is None:
+        matches = self._select_messages(occurrence, control)
+        if matches is None:
             return "its target was empty"
 
-        effect = Effect(concerns)
-        if control.has_labels and self.can_aim:
+        effect = Effect(matches)
+        # In an application, `message` names a label. The effect must then select the labelled messages inside the TCP
+        # streams (`is_aimed`), and not the segments of those streams.
+        if control.has_labels and self.can_hit_one_message:
             occurrence.label = self.match.message if self.match else self.message
             effect.is_aimed = occurrence.label is not None
         if self.match is not None:
@@ -101,7 +115,7 @@ class LinkFault(Fault):
             effect.per_link = _counts_per_link(self.match, control)
         self.impose(effect)
         occurrence.effect = effect
-        return ""
+        return None
 
     def impose(self, effect: Effect) -> None:
         """Set the fields of `effect` for this kind of fault. Subclasses must implement it."""
@@ -113,22 +127,24 @@ class LinkFault(Fault):
         return {key: value for key, value in as_written(self).items() if key not in common_keys}
 
     def _aim_at_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
-        """Affect one message, and last as long as it is delayed."""
-        occurrence.targets = in_order((message.source, message.dest), control)
+        """Aim the fault at a single message. The occurrence ends at once, or for a delay when that is over."""
+        occurrence.targets = sort_nodes((message.source, message.dest), control)
         occurrence.details = self.details() | {
             "from": [message.source],
             "to": [message.dest],
             "message": message.label,
         }
-        occurrence.effect = effect = Effect.on_message(message.id)
-        self.impose(effect)
-        occurrence.length_ns = 0
-        if effect.delay is not None:
-            delay_s = effect.delay(control.random)
-            effect.delay = Fixed(delay_s)
-            occurrence.length_ns = round(delay_s * 1e9)
 
-    def _select(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+        effect = Effect.on_message(message.id)
+        self.impose(effect)
+        occurrence.effect = effect
+        occurrence.length_ns = 0
+        if effect.delay is not None:  # Draw the delay now, because the occurrence must last exactly as long.
+            delay_s = effect.delay(control.random)
+            effect.delay = ConstantSampler(delay_s)
+            occurrence.length_ns = to_ns(delay_s)
+
+    def _select_messages(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         """Store the targets in `occurrence`, and return a filter for their messages. None means an empty target."""
         if self.match is not None:
             return self._select_by_match(self.match, occurrence, control)
@@ -137,41 +153,47 @@ class LinkFault(Fault):
         return self._select_by_ends(occurrence, control)
 
     def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
-        occurrence.targets = resolve(target, control)
+        occurrence.targets = resolve_target(target, control)
         nodes = frozenset(occurrence.targets)
         message = self.message
 
-        def concerns(source: str, dest: str, message_type: str) -> bool:
+        def matches(source: str, dest: str, message_type: str) -> bool:
             return (source in nodes or dest in nodes) and message in (None, message_type)
 
-        return concerns if nodes else None
+        return matches if nodes else None
 
     def _select_by_ends(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+        """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
         sources = resolve_ends(self.source, control) if self.source is not None else None
         dests = resolve_ends(self.dest, control) if self.dest is not None else None
         message = self.message
 
-        def concerns(source: str, dest: str, message_type: str) -> bool:
+        def matches(source: str, dest: str, message_type: str) -> bool:
             return (
                 (sources is None or is_among(source, sources))
                 and (dests is None or is_among(dest, dests))
                 and message in (None, message_type)
             )
 
-        resolved = {key: names for key, names in (("from", sources), ("to", dests)) if names is not None}
-        occurrence.details |= {key: sorted(names) for key, names in resolved.items()}
-        occurrence.targets = in_order({*(sources or ()), *(dests or ())}, control)
-        return concerns if all(resolved.values()) else None
+        if sources is not None:
+            occurrence.details["from"] = sorted(sources)
+        if dests is not None:
+            occurrence.details["to"] = sorted(dests)
+        occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
+
+        # None stands for a key that was left out. An empty set is a key that matches nobody, so there is no target.
+        has_empty_end = frozenset() in (sources, dests)
+        return None if has_empty_end else matches
 
     def _select_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> MessageFilter:
-        is_source = matcher(match.source, control)
-        is_dest = matcher(match.dest, control)
+        is_source = name_matcher(match.source, control)
+        is_dest = name_matcher(match.dest, control)
 
-        def concerns(source: str, dest: str, message_type: str) -> bool:
+        def matches(source: str, dest: str, message_type: str) -> bool:
             return match.message in (None, message_type) and is_source(source) and is_dest(dest)
 
-        occurrence.targets = in_order(words_of(match.source) + words_of(match.dest), control)
-        return concerns
+        occurrence.targets = sort_nodes(target_names(match.source) + target_names(match.dest), control)
+        return matches
 
 
 class Delay(LinkFault):
@@ -180,10 +202,10 @@ class Delay(LinkFault):
     Without `amount` and `latency`, it holds messages back `until` something happens.
     """
 
-    can_aim = True
+    can_hit_one_message = True
 
     kind: Literal["delay"] = "delay"
-    amount: Moment | None = None
+    amount: DurationRange | None = None
     """Delay, or a range such as `{ random = ["10ms", "50ms"] }`."""
     latency: Latency | None = None
     """Distribution of the delay, in place of `amount`."""
@@ -244,7 +266,7 @@ class Reorder(LinkFault):
 class Reset(LinkFault):
     """Resets TCP connections between nodes of a service: each one that is used, and each new one."""
 
-    can_aim = True
+    can_hit_one_message = True
 
     kind: Literal["reset"] = "reset"
     probability: float = Field(1.0, gt=0, le=1)
@@ -252,10 +274,15 @@ class Reset(LinkFault):
 
     def impose(self, effect: Effect) -> None:
         """Affect only the TCP traffic between nodes, unless the fault aims at a label."""
-        concerns = effect.concerns
-        if not effect.is_aimed:
-            effect.concerns = lambda source, dest, kind: kind == OPAQUE and concerns(source, dest, OPAQUE)
         effect.reset = self.probability
+        if effect.is_aimed:
+            return
+        matches_link = effect.matches
+
+        def matches_tcp(source: str, dest: str, message_type: str) -> bool:
+            return message_type == TCP_DATA and matches_link(source, dest, TCP_DATA)
+
+        effect.matches = matches_tcp
 
 
 class Bandwidth(LinkFault):
@@ -270,7 +297,11 @@ class Bandwidth(LinkFault):
 
 
 def _counts_per_link(match: Match, control: Control) -> bool:
-    """Return whether `nth` and `count` apply to each link by itself, as in "the third message to each follower"."""
+    """Return whether `nth` and `count` apply to each link by itself, as in "the third message to each follower".
+
+    That needs both `from` and `to`, and one of them must stand for several nodes. In an application, all links share
+    one count, because chance decides which replica gets a request.
+    """
     if control.has_labels or match.source is None or match.dest is None:
         return False
     is_one_link = is_single_name(match.source, control) and is_single_name(match.dest, control)

@@ -1,20 +1,25 @@
 """Faults of nodes and servers: crash, pause, stall, clock, disk, disconnect and operator.
 
-The runtime carries out crashes and pauses, so they work on any program. Most other kinds need the node's cooperation,
-which only built-in patterns give. `needs_pattern` names the key that validation then rejects for other systems.
+A *server* is a database or broker that a node uses, such as `n2-db`. `Fault` explains `aim`, `apply` and `undo`.
+
+chaosctl can crash or pause any program from outside. Most other kinds need the node's cooperation: it gets a control
+message, and then makes its own clock wrong or its own disk slow. Only the built-in patterns understand these messages.
+For any other system, validation rejects such a fault, and shows the error at the key that `pattern_only_key` returns.
+
+Faults act through `Nodes`, which combines those that overlap on one node.
 """
 
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator, model_validator
 
-from chaosctl.experiment.values import Duration, Moment, Range, duration_text, parse_duration
-from chaosctl.faults.control import Control
+from chaosctl.experiment.values import Duration, DurationRange, Range, duration_text, parse_duration
+from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
-from chaosctl.faults.targets import is_leader_missing, resolve
-from chaosctl.network.network import Effect
+from chaosctl.faults.targets import is_leader_missing, resolve_target
+from chaosctl.network.effect import Effect
 from chaosctl.node import messages
 from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of
@@ -29,19 +34,23 @@ class NodeFault(Fault):
             raise ValueError("needs a `target`, or a `when` that names a node.")
         return self
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str:
-        by = occurrence.by
-        if self.target is None and by not in control.nodes:
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        if self.target is None and occurrence.fired_by not in control.nodes:
             return "its trigger did not come from a node"
         if is_leader_missing(self.target, control):
             return "no node was leader"
-        occurrence.targets = resolve(self.target or by or "", control)
-        is_role = isinstance(self.target, str) and self.target in control.placement
-        involved = _involved(occurrence)
-        if is_role and involved:
-            occurrence.targets = involved[:1]  # Other replicas keep running.
+
+        target = self.target or occurrence.fired_by or ""
+        occurrence.targets = resolve_target(target, control)
         occurrence.details = self.details()
-        return "" if occurrence.targets else "its target matched no node"
+
+        # A role as the target normally means all its replicas. But suppose that `target = "worker"`, and that a message
+        # to or from one worker fired the trigger. Then the fault hits only that worker, and the others keep running.
+        is_role = isinstance(self.target, str) and self.target in control.placement
+        replicas = _targets_at_message_ends(occurrence)
+        if is_role and replicas:
+            occurrence.targets = replicas[:1]
+        return None if occurrence.targets else "its target matched no node"
 
     def details(self) -> dict[str, Any]:
         """Return the fault's parameters for faults.jsonl."""
@@ -54,9 +63,9 @@ class Crash(NodeFault):
     at_point = "crash"
 
     kind: Literal["crash"] = "crash"
-    restart_after: Moment | None = None
+    restart_after: DurationRange | None = None
     """Time until the restart. Default: when the fault ends."""
-    disk: Literal["keep", "lose-unsynced", "lose-tail", "wipe"] = "keep"
+    disk: DiskAfterCrash = "keep"
     """`lose-unsynced`: a power cut, which only synced writes survive. Patterns lose the others in every crash.
     `lose-tail`: the last syncs are lost too. `wipe`: the disk is empty."""
     lost: int = Field(1, ge=1, le=MAX_LOST_SYNCS)
@@ -72,11 +81,11 @@ class Crash(NodeFault):
             raise ValueError("a power cut sends no signal. Remove `signal` or `disk`.")
         return self
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         """Allow databases and brokers as targets only if the disk is kept."""
         return ("node", "server") if self.disk == "keep" else ("node",)
 
-    def needs_pattern(self) -> str:
+    def pattern_only_key(self) -> str:
         return "disk" if self.disk == "lose-tail" else ""
 
     @field_validator("disk", mode="before")
@@ -89,13 +98,17 @@ class Crash(NodeFault):
     def ends_after(self) -> Range | None:
         return self.restart_after
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str:
-        """Also lose the message that fired the trigger, if its sender or receiver is killed."""
-        why_not = super().aim(occurrence, control)
-        kills_an_end = self.signal == "KILL" and any(node in control.live() for node in _involved(occurrence))
-        if occurrence.message and kills_an_end:
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        """Choose the targets, and drop the message that fired the trigger if its sender or receiver gets killed.
+
+        That message has not been delivered yet. Dropping it makes sure that the crash comes first, however long the
+        kill takes.
+        """
+        why_no_target = super().aim(occurrence, control)
+        is_end_running = any(node in control.live() for node in _targets_at_message_ends(occurrence))
+        if occurrence.message and self.signal == "KILL" and is_end_running:
             occurrence.effect = Effect.on_message(occurrence.message.id, reset=1.0)
-        return why_not
+        return why_no_target
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         grace_s = self.kill_after if self.signal == "TERM" else 0.0
@@ -121,7 +134,7 @@ class Pause(NodeFault):
 
     kind: Literal["pause"] = "pause"
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         return ("node", "server")
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
@@ -143,7 +156,7 @@ class Stall(NodeFault):
 
     kind: Literal["stall"] = "stall"
 
-    def needs_pattern(self) -> str:
+    def pattern_only_key(self) -> str:
         return "kind"
 
     @model_validator(mode="after")
@@ -157,24 +170,26 @@ class Stall(NodeFault):
         occurrence.affected.update(set(occurrence.targets) & set(nodes.control.live()))
 
 
-def parse_offset(value: Any) -> float:
+def _parse_offset(value: Any) -> float:
     """Return a signed duration such as "5s" or "-250ms" in seconds. Raises ValueError if it is invalid."""
     if isinstance(value, str) and value.startswith("-"):
         return -parse_duration(value[1:])
     return parse_duration(value)
 
 
-def offset_text(seconds: float) -> str:
-    """The inverse of `parse_offset`."""
-    return ("-" if seconds < 0 else "") + duration_text(abs(seconds))
+def _format_offset(seconds: float) -> str:
+    """Return a signed duration as an experiment writes it."""
+    sign = "-" if seconds < 0 else ""
+    return sign + duration_text(abs(seconds))
 
 
 Offset = Annotated[
     float,
-    BeforeValidator(parse_offset),
-    PlainSerializer(offset_text),
+    BeforeValidator(_parse_offset),
+    PlainSerializer(_format_offset),
     WithJsonSchema({"type": "string", "examples": ["5s", "-250ms"]}),
 ]
+"""A duration in seconds that may be negative."""
 
 
 class Clock(NodeFault):
@@ -190,7 +205,7 @@ class Clock(NodeFault):
     drift: float = Field(0.0, gt=-1)
     """How much faster it runs. 0.1 is a tenth faster, and timeouts end earlier too."""
 
-    def needs_pattern(self) -> str:
+    def pattern_only_key(self) -> str:
         return "kind"
 
     @model_validator(mode="after")
@@ -223,7 +238,7 @@ class Disk(NodeFault):
     sync: Duration | None = None
     """With `slow`: additional time of each sync."""
 
-    def needs_pattern(self) -> str:
+    def pattern_only_key(self) -> str:
         return "kind"
 
     @field_validator("mode", mode="before")
@@ -241,21 +256,21 @@ class Disk(NodeFault):
             raise ValueError('mode = "slow" needs `sync`, the extra time per sync. Other modes do not have it.')
         return self
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         """Allow servers as targets only for `full`, because they use a real disk."""
         return ("node", "server") if self.mode == "full" else ("node",)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        message = {
+        message_by_mode = {
             "slow": messages.Disk(slow=self.sync),
             "fsync-error": messages.Disk(fsync_error=True),
             "full": messages.Disk(full=True),
-        }[self.mode]
+        }
         for node in occurrence.targets:
             if node in nodes.control.servers:
                 nodes.fill(node, occurrence)
             else:
-                nodes.impair(node, occurrence, message)
+                nodes.impair(node, occurrence, message_by_mode[self.mode])
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Repair the disks, and start the nodes that exited because of them."""
@@ -280,7 +295,7 @@ class Disconnect(NodeFault):
 
     kind: Literal["disconnect"] = "disconnect"
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         return ("server",)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
@@ -303,7 +318,7 @@ class Operator(NodeFault):
     arguments: dict[str, str] = Field(default_factory=dict)
     """Its arguments."""
 
-    def needs_pattern(self) -> str:
+    def pattern_only_key(self) -> str:
         return "kind"
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
@@ -317,8 +332,11 @@ class Operator(NodeFault):
         return {"command": self.command, "arguments": self.arguments}
 
 
-def _involved(occurrence: Occurrence) -> list[str]:
-    """Return the targets that send or receive the labelled message which fired the trigger, the sender first."""
+def _targets_at_message_ends(occurrence: Occurrence) -> list[str]:
+    """Return the targets that send or receive the message which fired the trigger, the sender first.
+
+    An occurrence keeps that message only if it went between a user's services. Otherwise the list is empty.
+    """
     message = occurrence.message
     if message is None:
         return []

@@ -1,24 +1,33 @@
 """Combines overlapping faults on the same node or server.
 
 - A node stays down or paused until the last fault that holds it ends. A crash also ends a pause.
-- A second crash or pause counts as having affected the node only if it outlasts the first.
-- Clock and disk faults belong to the machine. A node receives them again when it restarts or resumes.
+- A fault that affects no node has tested nothing, and the report says so. A second crash or pause finds the node
+  already stopped. It counts as having affected the node only if it outlasts the first.
+- An *impairment* is a wrong clock, a bad disk or a lost database connection. It belongs to the machine, so a node is
+  told about it again when it restarts or resumes.
+
+Each method takes the `Occurrence`, one application of a fault, that asks for the change. It adds the node to
+`occurrence.affected` if the change really reaches the node.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from math import prod
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 import msgspec
 
-from chaosctl.faults.control import Control
+from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.node.messages import Clock, Disconnect, Disk, Message
+from chaosctl.units import NS_PER_S
 
-_DISK_SEVERITY = ("keep", "lose-unsynced", "lose-tail", "wipe")
-"""The values of `Crash.disk`, from least to most data lost."""
+_DISK_SEVERITY = get_args(DiskAfterCrash)
+"""From least to most data lost."""
+
+_Holders = dict[str, list[Occurrence]]
+"""By node, the active occurrences that keep it in some state, such as down or paused."""
 
 
 class Nodes:
@@ -26,14 +35,19 @@ class Nodes:
 
     def __init__(self, control: Control) -> None:
         self.control = control
-        self._down: dict[str, list[Occurrence]] = defaultdict(list)
-        self._paused: dict[str, list[Occurrence]] = defaultdict(list)
-        self._impairments: dict[tuple[str, type[Message]], list[_Impairment]] = defaultdict(list)
-        self._clocks: dict[str, MachineClock] = defaultdict(MachineClock)
+        self._crashes: _Holders = defaultdict(list)
+        self._pauses: _Holders = defaultdict(list)
+        self._full_disks: _Holders = defaultdict(list)
         self._damage: dict[str, _DiskDamage] = defaultdict(_DiskDamage)
-        self._full: dict[str, list[Occurrence]] = defaultdict(list)
+        self._clocks: dict[str, _MachineClock] = defaultdict(_MachineClock)
+        # By node and class of control message, oldest first.
+        self._impairments: dict[tuple[str, type[Message]], list[_Impairment]] = defaultdict(list)
 
-    def crash(self, node: str, occurrence: Occurrence, disk: str = "keep", lost: int = 0, grace_s: float = 0.0) -> None:
+    # Crashes and pauses.
+
+    def crash(
+        self, node: str, occurrence: Occurrence, disk: DiskAfterCrash = "keep", lost: int = 0, grace_s: float = 0.0
+    ) -> None:
         """Kill a node and keep it down until `restart`. With `grace_s`, it first gets SIGTERM and time to exit.
 
         If crashes overlap, the most destructive `disk` and `lost` apply.
@@ -44,30 +58,36 @@ class Nodes:
                 self.control.terminate(node, grace_s)
             else:
                 self.control.crash(node)
-            self._paused.pop(node, None)
+            self._pauses.pop(node, None)
         if disk == "lose-unsynced":
             self.control.cut_power(node)
-        self._down[node].append(occurrence)
+        self._crashes[node].append(occurrence)
+
         damage = self._damage[node]
         damage.disk = max(damage.disk, disk, key=_DISK_SEVERITY.index)
         damage.lost = max(damage.lost, lost)
 
     def restart(self, node: str, occurrence: Occurrence) -> None:
         """Start a node again, unless another crash keeps it down."""
-        if not self._release(node, occurrence, self._down):
+        _release(node, occurrence, self._crashes)
+        if not self._crashes[node]:
             damage = self._damage.pop(node)
             self.control.restart(node, damage.disk, damage.lost)
 
     def revive(self, node: str) -> None:
-        """Start a node again that another fault has killed, unless a crash keeps it down."""
-        if node not in self.control.live() and not self._down[node]:
-            self.control.restart(node, "keep", 0)
+        """Start a node again that has exited because its disk failed, unless a crash keeps it down."""
+        if node not in self.control.live() and not self._crashes[node]:
+            self.control.restart(node, disk="keep", lost=0)
 
-    def started(self, node: str) -> None:
-        """Send the active clock and disk faults to a node that has just started."""
-        self._paused.pop(node, None)  # A pause does not carry over to a new incarnation.
+    def node_started(self, node: str) -> None:
+        """Send a node that has just started the impairments of its machine."""
+        self._pauses.pop(node, None)  # The pause has stopped the old process, and the new one runs.
+
+        # A clock keeps what it has gained by running fast or slow, even after that fault has ended. The new process
+        # does not know the amount, so we tell it.
         clock = self._clocks[node]
-        if drifted := clock.drifted_at(self.control.now_ns()):
+        drifted = clock.drifted_at(self.control.now_ns())
+        if drifted:
             self.control.send_control(node, Clock(offset=clock.offset, rate=clock.rate, drifted=drifted))
         self._resend_impairments(node)
 
@@ -75,34 +95,43 @@ class Nodes:
         """Pause a node until `resume`. Does nothing if it is down."""
         if node not in self.control.live():
             return
-        if not self._paused[node]:
+        if not self._pauses[node]:
             occurrence.affected.add(node)
             self.control.pause(node)
-        self._paused[node].append(occurrence)
+        self._pauses[node].append(occurrence)
 
     def resume(self, node: str, occurrence: Occurrence) -> None:
         """Resume a node, unless another fault pauses it or it has restarted meanwhile."""
-        if occurrence in self._paused[node] and not self._release(node, occurrence, self._paused):
+        if occurrence not in self._pauses[node]:
+            return
+        _release(node, occurrence, self._pauses)
+        if not self._pauses[node]:
             self.control.resume(node)
             self._resend_impairments(node)
+
+    # The disks of servers, which really fill up.
 
     def fill(self, server: str, occurrence: Occurrence) -> None:
         """Fill a server's disk until `free`."""
         self.control.fill(server)
-        self._full[server].append(occurrence)
+        self._full_disks[server].append(occurrence)
         occurrence.affected.add(server)
 
     def free(self, server: str, occurrence: Occurrence) -> None:
         """Free a server's disk, unless another fault keeps it full."""
-        if not self._release(server, occurrence, self._full):
+        _release(server, occurrence, self._full_disks)
+        if not self._full_disks[server]:
             self.control.free(server)
+
+    # Impairments, which a node applies to itself when it gets a control message.
 
     def impair(self, node: str, occurrence: Occurrence, message: Clock | Disk | Disconnect) -> None:
         """Send a control message that stays in force until repaired. Clocks combine; otherwise the latest wins."""
         self._impairments[node, type(message)].append(_Impairment(occurrence, message))
         if isinstance(message, Clock):
             message = self._combine_clocks(node)
-        if node in self.control.live() and not self._paused[node]:
+        # A node that is down or paused gets the message later, from `_resend_impairments`.
+        if node in self.control.live() and not self._pauses[node]:
             occurrence.affected.add(node)
             self.control.send_control(node, message)
 
@@ -124,25 +153,27 @@ class Nodes:
         self._impairments[node, kind] = remaining
         return remaining
 
-    def _release(self, node: str, occurrence: Occurrence, holders: dict[str, list[Occurrence]]) -> bool:
-        """Remove an occurrence's hold on a node, and return whether others remain. Those now count as affecting it."""
-        holders[node].remove(occurrence)
-        for other in holders[node]:
-            other.affected.add(node)
-        return bool(holders[node])
-
     def _combine_clocks(self, node: str) -> Clock:
+        """Update the machine's clock from its active faults, and return the message that sets the node's clock."""
         faults = [message for _, message in self._impairments[node, Clock] if isinstance(message, Clock)]
         self._clocks[node].set(faults, self.control.now_ns())
         return self._clocks[node].message()
 
     def _resend_impairments(self, node: str) -> None:
+        """Send a running node the impairment of each kind that is in force."""
         for (name, kind), impairments in self._impairments.items():
             if name == node and impairments and node in self.control.live():
                 latest = impairments[-1]
                 latest.occurrence.affected.add(node)
                 message = self._clocks[node].message() if kind is Clock else latest.message
                 self.control.send_control(node, message)
+
+
+def _release(node: str, occurrence: Occurrence, holders: _Holders) -> None:
+    """Remove an occurrence's hold on a node. Those that outlast it now count as having affected the node."""
+    holders[node].remove(occurrence)
+    for other in holders[node]:
+        other.affected.add(node)
 
 
 class _Impairment(NamedTuple):
@@ -155,11 +186,12 @@ class _Impairment(NamedTuple):
 class _DiskDamage(msgspec.Struct):
     """What a crashed node will find on its disk when it restarts. The fields are those of `Crash`."""
 
-    disk: str = "keep"
+    disk: DiskAfterCrash = "keep"
     lost: int = 0
+    """How many of the last syncs the disk forgets."""
 
 
-class MachineClock(msgspec.Struct):
+class _MachineClock(msgspec.Struct):
     """The combined clock faults of one machine. Offsets add up, and rates multiply.
 
     A running node accumulates its drift by itself. It is tracked here too, so that it survives a restart.
@@ -180,7 +212,7 @@ class MachineClock(msgspec.Struct):
 
     def drifted_at(self, now_ns: int) -> float:
         """Return the seconds gained by `now_ns`; negative if the clock is behind."""
-        return self.drifted + (now_ns - self.since_ns) / 1e9 * (self.rate - 1.0)
+        return self.drifted + (now_ns - self.since_ns) / NS_PER_S * (self.rate - 1.0)
 
     def message(self) -> Clock:
         return Clock(offset=self.offset, rate=self.rate)

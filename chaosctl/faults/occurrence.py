@@ -1,23 +1,35 @@
-"""The state of one application of a fault. A repeated fault has one occurrence per repetition."""
+"""An `Occurrence` is one activation of a fault: a crash with `every = "3s"` has one every three seconds.
+
+The schedule creates it when the fault is due, the fault fills in its target, and faults.jsonl records the result.
+"""
 
 from typing import Any
 
 import msgspec
 
+from chaosctl.network.effect import Effect
 from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.network import Effect
+
+UNNUMBERED = -1
+"""The `number` of an occurrence that faults.jsonl does not mention yet."""
 
 
 class Occurrence(msgspec.Struct, eq=False):
-    """What a fault targets and what it has affected. `Fault.aim` fills in the fields from `targets` to `effect`."""
+    """What a fault targets, and what it has affected."""
 
-    by: str | None = None
+    # Set by the schedule.
+
+    fired_by: str | None = None
     """The node or client that fired the trigger, if any."""
     message: LabelledMessage | None = None
-    """The message of an application that fired the trigger. It has not been routed yet."""
-    number: int = -1
-    """Identifies it in faults.jsonl. Assigned from 0 when it is armed or applied."""
+    """The message between a user's services that fired the trigger. The fault can still delay or drop it."""
+    number: int = UNNUMBERED
+    """Identifies it in faults.jsonl. The schedule numbers occurrences from 0, when it first logs them."""
+
+    # Set by `Fault.aim`.
+
     targets: list[str] = msgspec.field(default_factory=list)
+    """The nodes, servers or services that the fault's target stands for this time."""
     groups: list[list[str]] = msgspec.field(default_factory=list)
     """The sides of a partition, if they do not overlap."""
     cuts: list[list[str]] = msgspec.field(default_factory=list)
@@ -25,15 +37,18 @@ class Occurrence(msgspec.Struct, eq=False):
     details: dict[str, Any] = msgspec.field(default_factory=dict)
     """Parameters of the fault, for faults.jsonl."""
     label: str | None = None
-    """The label of the messages that it selects in an application."""
+    """The label of the messages that it selects between a user's services, such as "COMMIT (INSERT orders)"."""
     length_ns: int | None = None
     """Set if it ends by itself after this time."""
     effect: Effect | None = None
+    """What it does to messages, if anything."""
+
+    # Set while it is in force.
 
     affected: set[str] = msgspec.field(default_factory=set)
     """Nodes whose state it changed. A crash of a node that is already down changes nothing."""
 
     @property
-    def touched(self) -> int:
+    def affected_count(self) -> int:
         """How many nodes and messages it really affected."""
-        return len(self.affected) + (self.effect.touched if self.effect else 0)
+        return len(self.affected) + (self.effect.affected_count if self.effect else 0)

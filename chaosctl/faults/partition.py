@@ -1,7 +1,10 @@
 """The `partition` fault, and the functions that compute the blocked links of each shape.
 
+Every shape comes down to a list of *cuts*, the directed links on which all messages are lost. `Partition.aim` computes
+the cuts, and turns them into an `Effect`, the filter that the network applies to each message.
+
 Groups, `bridge` and `ring` follow Jepsen's nemeses `complete-grudge`, `bridge` and `majorities-ring`. `star` and
-`chain` are the shapes that distinguish Raft's pre-vote from check-quorum.
+`chain` are partial partitions. They show the difference between pre-vote and check-quorum, two extensions of Raft.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,12 +13,12 @@ from typing import Literal, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
-from chaosctl.experiment.scope import SERVICES
+from chaosctl.experiment.scope import MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.occurrence import Occurrence
-from chaosctl.faults.targets import is_leader_missing, resolve, resolve_groups
-from chaosctl.network.network import Effect
+from chaosctl.faults.targets import is_leader_missing, resolve_groups, resolve_target
+from chaosctl.network.effect import Effect
 
 Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
@@ -62,40 +65,48 @@ class Partition(Fault):
             raise ValueError(f"a partition with {form} has no `target`. Remove this key.")
         return self
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         return ("node", "service")
 
-    def aim(self, occurrence: Occurrence, control: Control) -> str:
-        words = [word for group in self.groups or [] for word in group]
-        if any(is_leader_missing(target, control) for target in (words, self.target, self.source, self.dest)):
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        group_members = [name for group in self.groups or [] for name in group]
+        if any(is_leader_missing(target, control) for target in (group_members, self.target, self.source, self.dest)):
             return "no node was leader"
+
         if self.groups is not None:
             self._split(occurrence, resolve_groups(self.groups, control), control)
         elif self.shape == "one-way":
             self._block_one_way(occurrence, control)
         elif self.shape == "ring":
-            occurrence.cuts = _rows(majorities_ring(_shuffled(list(control.nodes), control)))
+            occurrence.cuts = _as_lists(ring_cuts(_shuffled(list(control.nodes), control)))
         else:
             self._shape_around_target(occurrence, control)
+
         occurrence.details = {"shape": self.shape or "groups"}
         occurrence.effect = _blocking_effect(occurrence, control)
-        return "" if occurrence.cuts else "it had no link to block"
+        return None if occurrence.cuts else "it had no link to block"
 
     def _split(self, occurrence: Occurrence, groups: list[list[str]], control: Control) -> None:
-        occurrence.groups = _sides(groups, control)
-        occurrence.cuts = _rows(between(groups))
+        """Block the links between groups, and record the groups as sides if no node is in two of them."""
+        occurrence.groups = _disjoint_sides(groups, control)
+        occurrence.cuts = _as_lists(cuts_between(groups))
 
     def _block_one_way(self, occurrence: Occurrence, control: Control) -> None:
         """Block one direction. A missing `from` or `to` means all other nodes."""
-        sources = resolve(self.source, control) if self.source is not None else None
-        dests = resolve(self.dest if self.dest is not None else "rest", control, sources or ())
-        if sources is None:
-            sources = resolve("rest", control, dests)
+        receivers = "rest" if self.dest is None else self.dest
+        if self.source is None:
+            dests = resolve_target(receivers, control)
+            sources = resolve_target("rest", control, taken=dests)
+        else:
+            sources = resolve_target(self.source, control)
+            dests = resolve_target(receivers, control, taken=sources)
         occurrence.targets = sources
-        occurrence.cuts = _rows(one_way(sources, dests))
+        occurrence.cuts = _as_lists(one_way_cuts(sources, dests))
 
     def _shape_around_target(self, occurrence: Occurrence, control: Control) -> None:
-        occurrence.targets = targets = resolve(self.target if self.target is not None else "random", control)
+        """Build one of the shapes that have a target. The other nodes take their places in random order."""
+        targets = resolve_target(self.target if self.target is not None else "random", control)
+        occurrence.targets = targets
         if not targets:
             return
         others = _shuffled([node for node in control.nodes if node not in targets], control)
@@ -103,33 +114,36 @@ class Partition(Fault):
             case "isolate":
                 self._split(occurrence, resolve_groups([[node] for node in targets], control), control)
             case "chain":
-                occurrence.cuts = _rows(chain([*targets, *others]))
+                occurrence.cuts = _as_lists(chain_cuts([*targets, *others]))
             case "bridge":
-                occurrence.cuts = _rows(bridge(targets[0], [*targets[1:], *others]))
+                occurrence.cuts = _as_lists(bridge_cuts(targets[0], [*targets[1:], *others]))
             case "star":
-                occurrence.cuts = _rows(star(targets[0], [*targets[1:], *others]))
+                occurrence.cuts = _as_lists(star_cuts(targets[0], [*targets[1:], *others]))
 
 
-def between(groups: Sequence[Sequence[str]]) -> list[Cut]:
+# The blocked links of each shape.
+
+
+def cuts_between(groups: Sequence[Sequence[str]]) -> list[Cut]:
     """Block the links between nodes that share no group."""
     nodes = list(dict.fromkeys(node for group in groups for node in group))
-    together = {(source, dest) for group in groups for source in group for dest in group}
-    return [(source, dest) for source in nodes for dest in nodes if (source, dest) not in together]
+    open_links = {(source, dest) for group in groups for source in group for dest in group}
+    return [(source, dest) for source in nodes for dest in nodes if (source, dest) not in open_links]
 
 
-def one_way(sources: Iterable[str], dests: Iterable[str]) -> list[Cut]:
+def one_way_cuts(sources: Iterable[str], dests: Iterable[str]) -> list[Cut]:
     """Block the links from `sources` to `dests`, but not the reverse."""
     receivers = list(dests)
     return [(source, dest) for source in sources for dest in receivers if source != dest]
 
 
-def bridge(centre: str, others: Sequence[str]) -> list[Cut]:
+def bridge_cuts(centre: str, others: Sequence[str]) -> list[Cut]:
     """Split `others` into two halves that both reach `centre`."""
     half = len(others) // 2
-    return between([[centre, *others[:half]], [centre, *others[half:]]])
+    return cuts_between([[centre, *others[:half]], [centre, *others[half:]]])
 
 
-def majorities_ring(ring: Sequence[str]) -> list[Cut]:
+def ring_cuts(ring: Sequence[str]) -> list[Cut]:
     """Let each node receive only from the majority around it in the ring, so that all majorities differ.
 
     In the ring a, b, c, d, e, the node a receives from e, a and b, and the node b from a, b and c.
@@ -143,46 +157,57 @@ def majorities_ring(ring: Sequence[str]) -> list[Cut]:
     return cuts
 
 
-def star(centre: str, others: Sequence[str]) -> list[Cut]:
+def star_cuts(centre: str, others: Sequence[str]) -> list[Cut]:
     """Block all links except those to and from `centre`."""
-    return between([[centre, other] for other in others])
+    return cuts_between([[centre, other] for other in others])
 
 
-def chain(nodes: Sequence[str]) -> list[Cut]:
+def chain_cuts(nodes: Sequence[str]) -> list[Cut]:
     """Block all links except those between neighbours."""
-    return between(list(pairwise(nodes)))
+    return cuts_between(list(pairwise(nodes)))
+
+
+# From blocked links to the effect on messages.
 
 
 def _blocking_effect(occurrence: Occurrence, control: Control) -> Effect:
-    """Return the effect that blocks the links of a partition. A client is on the side of its home node."""
+    """Return the effect that blocks the links of a partition.
+
+    The cuts do not name clients. So a client counts as its *home*, the node that it talks to.
+    """
     cuts = frozenset((source, dest) for source, dest in occurrence.cuts)
     without_services = _cut_off_from_services(occurrence)
     home = control.home
 
-    def concerns(source: str, dest: str, _message_type: str) -> bool:
+    def matches(source: str, dest: str, _message_type: str) -> bool:
         link = (home(source) or source, home(dest) or dest)
-        return link in cuts or (source in without_services and dest in SERVICES)
+        return link in cuts or (source in without_services and dest in MAELSTROM_SERVICES)
 
-    return Effect(concerns, cut=True)
+    return Effect(matches, cut=True)
 
 
-def _sides(groups: list[list[str]], control: Control) -> list[list[str]]:
+def _disjoint_sides(groups: list[list[str]], control: Control) -> list[list[str]]:
     """Return the nodes of each group, or [] unless they form at least two disjoint sides."""
     sides = []
     for group in groups:
         nodes = [name for name in group if name in control.nodes]
         if nodes:
             sides.append(nodes)
+    # Every node is in at least one group. So the sizes add up to the number of nodes only if none is in two.
     are_disjoint = sum(len(side) for side in sides) == len(control.nodes)
     return sides if are_disjoint and len(sides) > 1 else []
 
 
 def _cut_off_from_services(occurrence: Occurrence) -> frozenset[str]:
-    """Return the nodes whose requests to services are lost: all but the largest group, unless a service is named.
+    """Return the nodes whose requests to Maelstrom's services, such as the store `lin-kv`, are lost.
 
-    Answers still arrive. So a node that asks again after a timeout never does the same thing twice.
+    The services are on the side of the largest group, so these are the nodes of all other groups. If the fault names a
+    service, its cuts already say who reaches that service, and this returns no nodes.
+
+    Only requests are lost, and answers still arrive. So the partition never hides a request that was carried out, and a
+    node that asks again after a timeout does not do the same thing twice.
     """
-    if not occurrence.groups or any(end in SERVICES for cut in occurrence.cuts for end in cut):
+    if not occurrence.groups or any(end in MAELSTROM_SERVICES for cut in occurrence.cuts for end in cut):
         return frozenset()
     largest = max(reversed(occurrence.groups), key=len)  # Of equal groups, the last one.
     return frozenset(node for side in occurrence.groups if side is not largest for node in side)
@@ -192,5 +217,6 @@ def _shuffled(nodes: list[str], control: Control) -> list[str]:
     return control.random.sample(nodes, len(nodes))
 
 
-def _rows(cuts: list[Cut]) -> list[list[str]]:
+def _as_lists(cuts: list[Cut]) -> list[list[str]]:
+    """Return the cuts as faults.jsonl stores them."""
     return [[source, dest] for source, dest in cuts]

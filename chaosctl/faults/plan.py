@@ -2,6 +2,9 @@
 
 A *window* is the period in which one repetition of a fault is due. For example, `at = "1s"`, `every = "3s"` and
 `duration = "500ms"` give windows from 1 s to 1.5 s, from 4 s to 4.5 s, and so on until the workload ends.
+
+A fault may instead have a *trigger* (`when`), such as a certain message. Then `at` is the time at which the trigger is
+*armed*, which means that it begins to watch. The first window opens when the trigger fires.
 """
 
 from __future__ import annotations
@@ -17,21 +20,23 @@ from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.triggers import Trigger
 from chaosctl.network.labelled import Hold
+from chaosctl.units import to_ns
 
 
-def plan(faults: Sequence[Fault], random: Random, load_ns: int) -> list[PlannedFault]:
+def plan_faults(faults: Sequence[Fault], random: Random, load_ns: int) -> list[PlannedFault]:
     """Return the faults with their windows, in the given order. `load_ns` is the duration of the workload."""
-    return [_plan(fault, name, random, load_ns) for fault, name in zip(faults, fault_names(faults), strict=True)]
+    names = fault_names(faults)
+    return [_plan_fault(fault, name, random, load_ns) for fault, name in zip(faults, names, strict=True)]
 
 
 def fault_names(faults: Sequence[FaultTable]) -> list[str]:
     """Return the name of each fault. Unnamed ones are named after their kind: "crash", "crash-2" and so on."""
-    explicit = {fault.name for fault in faults}
+    given_names = {fault.name for fault in faults}
     names: list[str] = []
     for fault in faults:
         name = fault.name or fault.kind
         number = 1
-        while fault.name is None and (name in names or name in explicit):
+        while fault.name is None and (name in names or name in given_names):
             number += 1
             name = f"{fault.kind}-{number}"
         names.append(name)
@@ -39,7 +44,7 @@ def fault_names(faults: Sequence[FaultTable]) -> list[str]:
 
 
 class PlannedFault(msgspec.Struct, eq=False):
-    """A fault and its progress. Its origin is time 0, or the end of the fault that `after` names."""
+    """A fault and its progress. Its times count from its *origin*: time 0, or the end of the fault in `after`."""
 
     fault: Fault
     name: str
@@ -50,13 +55,14 @@ class PlannedFault(msgspec.Struct, eq=False):
     has_begun: bool = False
     """Whether the origin has passed."""
     trigger: Trigger | None = None
+    """Set once its `when` is armed."""
     hold: Hold | None = None
-    """Keeps back the message that fires the trigger."""
-    active: int = 0
+    """If set, the message that fires the trigger waits until this returns, so that other requests can overtake it."""
+    active_count: int = 0
     """Number of occurrences that are in effect now."""
-    happened: int = 0
+    occurrence_count: int = 0
     """Number of occurrences so far."""
-    why: str = ""
+    why_not_started: str = ""
     """The reason to report if the fault never happens."""
 
 
@@ -68,24 +74,32 @@ class Window(msgspec.Struct, frozen=True):
     length_ns: int | None
     """None: until the workload ends."""
     ends_after_ns: int | None
-    """Limits the occurrence from the moment it is applied, as `restart_after` does."""
+    """How long the occurrence lasts at most, such as a crash's `restart_after`.
+
+    Unlike `length_ns`, it counts from when the fault is applied. That is later if the fault must wait for a leader.
+    """
 
 
-def _plan(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:
+def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:
     delay_ns = _draw_ns(fault.at, random) or 0
-    start_ns = 0 if fault.when is not None else delay_ns
-    windows = [_window(fault, start_ns, random)]
+    start_ns = 0 if fault.when is not None else delay_ns  # With a trigger, `at` delays the arming instead.
+    windows = [_draw_window(fault, start_ns, random)]
+
+    # Without `every`, all windows have the same start. A trigger then opens one of them each time that it fires.
     default_count = 1 if fault.every is None else MAX_OCCURRENCES
     count = min(fault.count or default_count, MAX_OCCURRENCES)
     while len(windows) < count and start_ns < load_ns:
         start_ns += _draw_ns(fault.every, random) or 0
-        windows.append(_window(fault, start_ns, random))
+        windows.append(_draw_window(fault, start_ns, random))
     return PlannedFault(fault, name, delay_ns, windows)
 
 
-def _window(fault: Fault, start_ns: int, random: Random) -> Window:
-    return Window(start_ns, _draw_ns(fault.duration, random), _draw_ns(fault.ends_after(), random))
+def _draw_window(fault: Fault, start_ns: int, random: Random) -> Window:
+    length_ns = _draw_ns(fault.duration, random)
+    ends_after_ns = _draw_ns(fault.ends_after(), random)
+    return Window(start_ns, length_ns, ends_after_ns)
 
 
 def _draw_ns(moment: Range | None, random: Random) -> int | None:
-    return None if moment is None else round(moment.draw(random) * 1e9)
+    """Choose a time in a range. A key that the experiment leaves out gives None."""
+    return None if moment is None else to_ns(moment.draw(random))

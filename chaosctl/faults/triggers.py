@@ -1,53 +1,64 @@
 """Triggers start or end a fault when a message is sent, an event is emitted, or a named point is reached.
 
-Each match counts with the trigger's `probability`. If both `from` and `to` are given, each link has its own count. A
-message or event trigger fires at the `nth` match and at every later one; the schedule limits the repetitions.
+For example, `when = { message = "vote", from = "n1", nth = 3 }` fires at the third vote that n1 sends, and at every
+later one. The schedule decides how often the fault may repeat.
 
-In an application, all replicas and connections share one count: which of them gets a request is a matter of chance.
+With `probability = 0.5`, the trigger ignores a random half of the matches. What it counts towards `nth` depends on
+the kind of trigger:
+
+- Messages of nodes share one count. But if both `from` and `to` are given, each link has its own.
+- The messages of an *application*, a user's own services, are named by labels such as "COMMIT". All links share one
+  count, because chance decides which replica gets a request. With `with_id`, each client request has its own count.
+- Events share one count.
+- A point is a named step in a node's code. The node itself counts how often it passes there.
 """
 
 import difflib
 from collections import Counter
 
-from chaosctl.experiment.fault_validation import POINT
 from chaosctl.experiment.model import When
 from chaosctl.faults.control import Control
-from chaosctl.faults.targets import LEADER_WORDS, in_order, matcher, resolve
-from chaosctl.history.records import Event
+from chaosctl.faults.points import TriggerPoint
+from chaosctl.faults.targets import name_matcher
+from chaosctl.history.records import EventRow
 from chaosctl.network.labelled import LabelledMessage
+from chaosctl.network.link import LinkEnds
 
 MAX_REMEMBERED_LABELS = 1000
 MAX_SUGGESTED_LABELS = 3
 
 
 class Trigger:
-    """An armed `when` or `until`. `seen` counts its matches since it was created."""
+    """Watches for the condition of a `when` or `until`, from the moment when it is created."""
 
     def __init__(self, when: When, control: Control) -> None:
         self.when = when
         self.message = when.message
-        self.point = Point(when) if when.point is not None else None
-        self.seen = 0
+        self.point = TriggerPoint(when) if when.point is not None else None
         self._random = control.random
-        self._is_source = matcher(when.source, control)
-        self._is_dest = matcher(when.dest, control)
-        self._is_node = matcher(self.point.node if self.point else when.node, control)
-        self._is_per_link = when.source is not None and when.dest is not None
-        self._seen_per_link: Counter[tuple[str, str]] = Counter()
         self._armed_ns = control.now_ns()
+
+        self._is_source = name_matcher(when.source, control)
+        self._is_dest = name_matcher(when.dest, control)
+        self._is_node = name_matcher(self.point.node if self.point else when.node, control)
+        self._is_per_link = when.source is not None and when.dest is not None
+
+        self.seen = 0  # All matches that were counted.
+        self._seen_per_link: Counter[LinkEnds] = Counter()
+        # With `with_id`, a client's request is identified by the time at which it was sent. Otherwise the key is None.
         self._seen_per_request: Counter[int | None] = Counter()
         self._labels = SeenLabels()  # Of all messages between `from` and `to`.
 
-    def saw_message(self, process: str, dest: str, message_type: str) -> bool:
+    def saw_message(self, source: str, dest: str, message_type: str) -> bool:
         """Count a sent message if it matches, and return whether the trigger fires."""
-        if message_type != self.message or not self._is_source(process) or not self._is_dest(dest):
+        if message_type != self.message or not self._is_source(source) or not self._is_dest(dest):
             return False
         if not self._count_match():
             return False
         if not self._is_per_link:
             return self.seen >= self.when.nth
-        self._seen_per_link[process, dest] += 1
-        return self._seen_per_link[process, dest] >= self.when.nth
+        self._seen_per_link[source, dest] += 1
+        return self._seen_per_link[source, dest] >= self.when.nth
 
     def saw_labelled(self, message: LabelledMessage) -> bool:
         """Count a message of an application if it matches, and return whether the trigger fires."""
@@ -56,6 +67,7 @@ class Trigger:
         self._labels.add(message.label)
         if message.label != self.message:
             return False
+        # Late messages of an earlier request carry an ID too. Only requests sent since the trigger's creation count.
         is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns
         if self.when.with_id and not is_of_new_request:
             return False
@@ -66,20 +78,25 @@ class Trigger:
         self._seen_per_request[request] += 1
         return self._seen_per_request[request] >= self.when.nth
 
-    def saw_event(self, event: Event) -> bool:
+    def saw_event(self, event: EventRow) -> bool:
         """Count an event if it matches, and return whether the trigger fires."""
         if event.event != self.when.event or not self._is_node(event.node):
             return False
-        return self._count_match() and self.seen >= self.when.nth
+        if not self._count_match():
+            return False
+        return self.seen >= self.when.nth
 
     def saw_point(self, node: str, name: str, nth: int) -> bool:
         """Return whether the trigger fires. For points, the node does the counting and supplies `nth`."""
-        if self.point is None or (self.point.name, self.point.nth) != (name, nth) or not self._is_node(node):
+        if self.point is None or self.point.name != name or self.point.nth != nth:
+            return False
+        if not self._is_node(node):
             return False
         return self._count_match()
 
-    def __str__(self) -> str:
+    def why_not_fired(self) -> str:
         """Explain why the trigger has not fired, for the report."""
+        # If each request has its own count, report the one that came closest to `nth`.
         seen = max(self._seen_per_request.values(), default=self.seen)
         matches = f"only {seen}" if seen else "none"
         reason = f"it waits for {self._describe_wanted()}, but {matches} matched"
@@ -99,8 +116,9 @@ class Trigger:
             wanted += f' "{when.point}"'
         if when.nth > 1:
             wanted += f" number {when.nth}"
-        places = (("from", when.source), ("to", when.dest), ("on", when.node))
-        wanted += "".join(f" {word} {place}" for word, place in places if place)
+        for preposition, place in (("from", when.source), ("to", when.dest), ("on", when.node)):
+            if place:
+                wanted += f" {preposition} {place}"
         if when.with_id:
             wanted += " with the ID of a request"
         return wanted
@@ -124,29 +142,11 @@ class SeenLabels:
             self._labels.add(label)
 
     def hint(self, wanted: str | None) -> str:
-        """Return a sentence, without a full stop, with the labels nearest to one that was never seen. Otherwise ""."""
+        """Suggest the labels that are most like `wanted`, in a sentence without a full stop.
+
+        Returns "" if there is nothing to suggest, because `wanted` has been seen or no label has.
+        """
         if not wanted or not self._labels or wanted in self._labels:
             return ""
         nearest = difflib.get_close_matches(wanted, self._labels, MAX_SUGGESTED_LABELS, cutoff=0)
         return "The nearest labels were " + ", ".join(f'"{label}"' for label in nearest)
-
-
-class Point:
-    """A parsed `when.point`, such as `voter.vote:pre` or, with node and pass, `n1/voter.vote:pre#2`.
-
-    `node` may also be a role or "leader". None means any node that hosts the point's role.
-    """
-
-    def __init__(self, when: When) -> None:
-        parts = POINT.fullmatch(when.point or "")
-        assert parts is not None, f"validation accepted the invalid point {when.point!r}"
-        self.name = parts["name"]
-        self.node: str | None = parts["node"] or when.node
-        self.nth = int(parts["nth"]) if parts["nth"] else when.nth
-
-    def nodes(self, control: Control) -> list[str]:
-        """Return the nodes to arm the point on: the named ones, or else all hosts of its role."""
-        if self.node is not None and self.node not in LEADER_WORDS:
-            return resolve(self.node, control)
-        role = self.name.partition(".")[0]
-        return in_order(control.placement.get(role, control.nodes), control)

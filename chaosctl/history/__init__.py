@@ -1,6 +1,13 @@
 """The recording of a run: how it is written, read back and interpreted.
 
-`records` defines the rows, `recorder` writes them and `folder` reads them into a `Recording`. `importing` does the same
-for histories of other tools. The remaining modules derive facts that checks, metrics and reports share, such as who led
-or which node was down.
+    runner ──> recorder ──> run folder ──> stored_run ──> Recording ──> checks, metrics, reports
+    a history of another tool ───────────> importing ───────┘
+
+A *run* is one execution of an experiment. The *runner* conducts it: it starts the nodes, lets clients send operations,
+and injects faults. All that it observes becomes rows of the run's logs, and a `Recording` holds these rows.
+
+- Rows and files: `records` defines the rows, and `folder` the files that hold them.
+- Schemas of results: `findings`, `measurements`, `exploration` and `search_documents`.
+- Most other modules derive facts that checks, metrics and reports share, such as which node led (`leadership`) or was
+  down (`downtimes`). Start with `calls` for the clients' operations, and `events` for what happened in the nodes.
 """

@@ -1,18 +1,24 @@
 """The accounts of a bank or a shop: opening balances, the changes that clients requested and nodes committed, audits.
 
-An *audit* is a client's read of all balances on one node. Goods are kept in accounts too: a sale moves one unit from
-`stock/ITEM` to `sold/ITEM`.
+An *audit* is a client's read of all balances on one node. A *final* audit comes at the end of the run, after the
+workload has stopped. Goods are kept in accounts too: a sale moves one unit from `stock/ITEM` to `sold/ITEM`.
+
+The checks of transactions compare requests, commits and audits. Their main tool is the `Replay`: a node's opening
+balances plus its commits must equal its final audit. If a0 opens with 100 and its node commits -30 and +5, the final
+audit must show 75.
+
+A `gid` is the global ID of a transaction, and a *branch* is one node's part of it (see `transactions.py`).
 """
 
 from collections import Counter, defaultdict
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import nodes_with_disk_loss
 from chaosctl.history.event_types.transactions import Committed, Effects, TransactionEvent
-from chaosctl.history.events import by_node, events_of
+from chaosctl.history.events import events_of, group_by_node
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.transactions import branches_of, transactions_of
 
@@ -25,8 +31,9 @@ class Commit(NamedTuple):
 
     event: TransactionEvent
     effects: Effects
+    """The amount that it added to each account."""
     is_known: bool = True
-    """False if the node never reported the effects."""
+    """False if the node never reported the effects. Then `effects` is empty."""
 
 
 class Audit(msgspec.Struct, frozen=True):
@@ -43,28 +50,35 @@ class Replay(msgspec.Struct, frozen=True):
     audit: Audit
     commits: list[Commit]
     included: list[Commit] | None
-    """The shortest prefix of `commits` that gives the audited balances; None if no prefix does."""
+    """The commits that explain the audit: all that preceded it, and as few of the later ones as possible.
+
+    It is None if no such prefix of `commits` gives the audited balances.
+    """
     expected: dict[str, int]
     """The balances after the commits that preceded the audit."""
     is_certain: bool
     """Whether all commits preceded the audit, so that it must equal `expected`."""
 
 
+# The balances that clients read.
+
+
 @cached_per_recording
 def opening_balances(recording: Recording) -> dict[str, int]:
     """Return the balances at the start, from the options or else from early reads; empty if they are unknown."""
-    option = recording.info.int_option
-    accounts = option("accounts")
-    balance = option("balance")
-    if accounts is None or balance is None:
-        return by_account_name(recording.info.initial_by_key) or _read_before_transfers(recording)
+    info = recording.info
+    account_count = info.int_option("accounts")
+    balance = info.int_option("balance")
+    if account_count is None or balance is None:
+        return with_text_keys(info.initial_by_key) or _balances_read_before_transfers(recording)
 
-    opening = {f"a{number}": balance for number in range(accounts)}
-    for number in range(option("items") or 0):
-        opening[f"stock/i{number}"] = option("units") or 0
+    # The workloads name their accounts in this way. A bank has only the first kind, and a shop has the others too.
+    opening = {f"a{number}": balance for number in range(account_count)}
+    for number in range(info.int_option("items") or 0):
+        opening[f"stock/i{number}"] = info.int_option("units") or 0
         opening[f"sold/i{number}"] = 0
         opening[f"revenue/i{number}"] = 0
-    for number in range(option("customers") or 0):
+    for number in range(info.int_option("customers") or 0):
         opening[f"wallet/c{number}"] = balance
     return opening
 
@@ -84,17 +98,20 @@ def balance_reads(recording: Recording) -> list[Call]:
     return [call for call in reads if all(type(balance) is int for balance in call.result.values())]
 
 
+# The commits of the nodes.
+
+
 @cached_per_recording
 def commits_by_node(recording: Recording) -> dict[str, list[Commit]]:
     """Return each node's commits in order. If a node committed a transaction twice, only the first one counts."""
     transactions = transactions_of(recording)
     commits = {}
-    for node, events in by_node(events_of(recording, Committed)).items():
-        first: dict[str, Commit] = {}
+    for node, events in group_by_node(events_of(recording, Committed)).items():
+        commits_by_gid: dict[str, Commit] = {}
         for event in events:
             effects = transactions[event.gid].branches[node].effects
-            first.setdefault(event.gid, Commit(event, effects or {}, is_known=effects is not None))
-        commits[node] = list(first.values())
+            commits_by_gid.setdefault(event.gid, Commit(event, effects or {}, is_known=effects is not None))
+        commits[node] = list(commits_by_gid.values())
     return commits
 
 
@@ -112,17 +129,23 @@ def replays_of(recording: Recording) -> list[Replay]:
     return [_replay(recording, audit) for audit in final_audits(recording) if can_replay(recording, audit.node)]
 
 
-def is_on_server(recording: Recording) -> bool:
+def uses_database_server(recording: Recording) -> bool:
     """Return whether the accounts are in a database server. There, a commit is visible before its node reports it."""
     return bool(recording.info.options.get("backend", "embedded") != "embedded")
 
 
 def unreported_commits(recording: Recording, node: str) -> list[Commit]:
-    """Return the branches in doubt that a node's database server may have committed already."""
-    if not is_on_server(recording):
+    """Return the commits that a node's database server may have made without an event from the node.
+
+    These are the node's branches in doubt: it reported that it had prepared them, but never reported an outcome.
+    """
+    if not uses_database_server(recording):
         return []
     in_doubt = (branch for branch in branches_of(recording) if branch.node == node and branch.is_in_doubt)
-    return [Commit(branch.last, branch.effects or {}) for branch in in_doubt]
+    return [Commit(branch.last_event, branch.effects or {}) for branch in in_doubt]
+
+
+# The changes that clients requested.
 
 
 def transfer_calls(recording: Recording) -> list[Call]:
@@ -151,23 +174,23 @@ def legs_of(call: Call) -> Legs:
     return tuple(sorted(changes.items()))
 
 
-def unit_of(account: str) -> str:
-    """Return what an account counts: "goods" or "money". Each is conserved on its own."""
+def unit_of(account: str) -> Literal["goods", "money"]:
+    """Return what an account counts. Each unit is conserved on its own."""
     return "goods" if account.startswith(("stock/", "sold/")) else "money"
 
 
-def by_account_name(balances: dict[Any, int]) -> dict[str, int]:
+def with_text_keys(balances: dict[Any, int]) -> dict[str, int]:
     """Convert the keys to text. Jepsen's bank test numbers its accounts."""
     return {str(account): balance for account, balance in balances.items()}
 
 
-def _read_before_transfers(recording: Recording) -> dict[str, int]:
+def _balances_read_before_transfers(recording: Recording) -> dict[str, int]:
     """Return the balances that clients had read before the first operation that could change them."""
-    first_change = next((row.index for row in recording.operations if row.f not in ("audit", "read")), 0)
+    first_change_index = next((row.index for row in recording.operations if row.f not in ("audit", "read")), 0)
     balances: dict[str, int] = {}
     for call in (*calls_of(recording, "audit"), *calls_of(recording, "read")):
-        if isinstance(call.result, dict) and call.last.index < first_change:
-            balances |= by_account_name(call.result)
+        if isinstance(call.result, dict) and call.last.index < first_change_index:
+            balances |= with_text_keys(call.result)
     return balances
 
 
@@ -175,17 +198,17 @@ def _replay(recording: Recording, audit: Audit) -> Replay:
     """Apply a node's commits to the opening balances, and find how many of them the audit shows."""
     opening = opening_balances(recording)
     commits = commits_by_node(recording).get(audit.node, [])
-    applied = sum(commit.event.time < audit.call.invoked.time for commit in commits)
-    is_certain = applied == len(commits) and not unreported_commits(recording, audit.node)
+    applied_count = sum(commit.event.time < audit.call.invoked.time for commit in commits)
+    is_certain = applied_count == len(commits) and not unreported_commits(recording, audit.node)
 
     balances = Counter({account: opening.get(account, 0) for account in audit.balances})
-    for commit in commits[:applied]:
+    for commit in commits[:applied_count]:
         balances.update(commit.effects)
     expected = dict(balances)
 
-    # The audit may also include commits that were concurrent with it.
-    while dict(balances) != audit.balances and applied < len(commits):
-        balances.update(commits[applied].effects)
-        applied += 1
-    included = commits[:applied] if dict(balances) == audit.balances else None
-    return Replay(audit, commits, included, expected, is_certain)
+    # A commit after the audit was sent may still have happened before the node read the balances.
+    while dict(balances) != audit.balances and applied_count < len(commits):
+        balances.update(commits[applied_count].effects)
+        applied_count += 1
+    included = commits[:applied_count] if dict(balances) == audit.balances else None
+    return Replay(audit=audit, commits=commits, included=included, expected=expected, is_certain=is_certain)

@@ -1,17 +1,22 @@
 """Pairs each invocation in a history with its completion.
 
 As in Jepsen, an operation has two rows. A `process` has one operation open at a time, so its next row is the
-completion. `f` is the operation's name. The outcome `info` means that it may or may not have taken effect.
+completion. `f` is the operation's name. Its outcome is `ok` if it took effect and `fail` if it did not. The outcome
+`info` means *indeterminate*: the client cannot know, for example after a timeout.
 
     process 0  invoke  write 1  ─┐
     process 1  invoke  read      │ one `Call`
     process 0  ok      write 1  ─┘
+
+An operation is *due* when the workload wants it sent. It may be sent later, for example if all clients are busy.
+A *final read* comes at the end of the run, after the workload has stopped, and shows the state that was left.
 """
 
 from typing import Any, NamedTuple
 
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import Operation
+from chaosctl.history.records import Operation, Outcome
+from chaosctl.units import NS_PER_S
 
 
 class Call(NamedTuple):
@@ -44,9 +49,12 @@ class Call(NamedTuple):
         return self.elapsed_ns - self.last.overhead
 
     @property
-    def outcome(self) -> str:
-        """One of ok, fail and info. An operation without a completion is info."""
-        return self.completed.type if self.completed else "info"
+    def outcome(self) -> Outcome:
+        """How the operation ended. Without a completion, it is indeterminate."""
+        if self.completed is None:
+            return "info"
+        assert self.completed.type != "invoke", "a completion has an outcome"
+        return self.completed.type
 
     @property
     def result(self) -> Any:
@@ -79,7 +87,7 @@ class Call(NamedTuple):
         return self.completed.time if self.completed else self.deadline_ns
 
     @property
-    def in_time(self) -> bool:
+    def is_in_time(self) -> bool:
         """Whether it was answered within the timeout."""
         return self.is_answered and self.ended_ns <= self.deadline_ns
 
@@ -90,39 +98,41 @@ def calls_of(recording: Recording, f: str | None = None) -> list[Call]:
     return list(calls) if f is None else [call for call in calls if call.invoked.f == f]
 
 
-def answered(recording: Recording, f: str, *, final: bool = False) -> list[Call]:
+def successful_calls(recording: Recording, f: str, *, final: bool = False) -> list[Call]:
     """Return the successful calls of the operation `f`. With `final`, return only final reads."""
     successes = [call for call in calls_of(recording, f) if call.outcome == "ok"]
     return [call for call in successes if call.invoked.final] if final else successes
 
 
 @cached_per_recording
-def load_of(recording: Recording) -> list[Call]:
+def workload_calls(recording: Recording) -> list[Call]:
     """Return the calls that count for availability and latency.
 
-    This leaves out the preflight, probes, the final reads, and operations that were still within their timeout when an
-    incomplete recording ended.
+    This leaves out three kinds of operations that the runner adds to the workload: the *preflight*, which tests the
+    setup before time 0; *probes*, such as retries; and the final reads. It also leaves out operations that were still
+    within their timeout when an interrupted run ended, because they might have succeeded.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
-    load = []
+    calls = []
     for call in _all_calls(recording):
         is_preflight = call.due_ns < 0
-        is_cut_off = call.completed is None and call.deadline_ns > last_ns
-        if not (is_preflight or call.invoked.probe or call.invoked.final or is_cut_off):
-            load.append(call)
-    return load
+        may_still_complete = call.completed is None and call.deadline_ns > last_ns
+        if not (is_preflight or call.invoked.probe or call.invoked.final or may_still_complete):
+            calls.append(call)
+    return calls
 
 
 @cached_per_recording
 def _all_calls(recording: Recording) -> list[Call]:
-    timeout_ns = round(recording.info.timeout * 1e9)
+    timeout_ns = round(recording.info.timeout * NS_PER_S)
     calls: list[Call] = []
     open_positions: dict[int, int] = {}  # For each process, where its open call is in `calls`.
     for row in recording.operations:
-        if row.type == "invoke":  # An earlier open call of this process never completes.
+        if row.type == "invoke":
+            # If this process still has an open call, the new one replaces it. The old one stays without a completion.
             open_positions[row.process] = len(calls)
             due_ns = row.time - row.waited
-            calls.append(Call(row, None, due_ns + timeout_ns))
+            calls.append(Call(invoked=row, completed=None, deadline_ns=due_ns + timeout_ns))
         elif row.process in open_positions:
             position = open_positions.pop(row.process)
             call = calls[position]

@@ -11,7 +11,7 @@ It is a recursive-descent parser. Its functions share one iterator of tokens, an
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -19,14 +19,15 @@ MAX_DEPTH = 100
 """Limit on nested collections, so that hostile input cannot exhaust the stack."""
 
 TOKEN = re.compile(
-    r"""[\s,]+ | ;[^\n]*
+    r"""[\s,]+ | ;[^\n]*                                 # Whitespace, which includes commas, or a comment.
       | (?P<string>"(?:[^"\\]|\\.)*")
-      | (?P<open>\#?\{ | [(\[])
+      | (?P<open>\#?\{ | [(\[])                          # The start of a set, map, list or vector.
       | (?P<close>[)\]}])
-      | (?P<discard>\#_)
-      | (?P<tag>\#:{0,2}[A-Za-z][^\s,"(){}\[\];#]*)
+      | (?P<discard>\#_)                                 # Tells the parser to skip the next value.
+      | (?P<tag>\#:{0,2}[A-Za-z][^\s,"(){}\[\];#]*)      # A tag such as #inst, or a namespace such as #:op.
       | (?P<character>\\(?:newline|space|tab|return|u[0-9a-fA-F]{4}|.))
-      | (?P<atom>[^\s,"(){}\[\];#\\][^\s,"(){}\[\];]*)""",
+      | (?P<atom>[^\s,"(){}\[\];#\\][^\s,"(){}\[\];]*)   # A keyword, symbol, number, nil, true or false.
+    """,
     re.VERBOSE | re.DOTALL,
 )
 
@@ -34,42 +35,53 @@ CLOSING_BRACKETS = {"{": "}", "#{": "}", "(": ")", "[": "]"}
 ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f", '"': '"', "\\": "\\", "/": "/"}
 CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r"}
 LITERALS = {"nil": None, "true": True, "false": False}
+
+# The suffixes N and M ask for arbitrary precision. Digits are limited because `int` raises an error for very long text.
 INTEGER = re.compile(r"[+-]?\d{1,400}N?")
 FLOAT = re.compile(r"[+-]?\d{1,400}(?:\.\d*)?(?:[eE][+-]?\d{1,4})?M?")
+
 ESCAPE = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.DOTALL)
 
 
 class EdnError(Exception):
     """A syntax error. `position` is its offset in the text, in characters."""
 
-    def __init__(self, what: str, position: int) -> None:
-        super().__init__(what)
+    def __init__(self, message: str, position: int) -> None:
+        super().__init__(message)
         self.position = position
 
 
-def read_all(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield the offset and value of each top-level value. Raises EdnError."""
-    tokens = _tokens(text)
+class ParsedValue(NamedTuple):
+    """A value, and the offset in the text at which it starts."""
+
+    position: int
+    value: Any
+
+
+def read_all(text: str) -> Iterator[ParsedValue]:
+    """Yield each top-level value. Raises EdnError."""
+    tokens = _tokenize(text)
     for token in tokens:
         if token.kind == "discard":
-            _value(_next(tokens, token), tokens, depth=0)
+            _parse_value(_next_token(tokens, token), tokens, depth=0)
         else:
-            yield token.position, _value(token, tokens, depth=0)
+            yield ParsedValue(token.position, _parse_value(token, tokens, depth=0))
 
 
-def entries(text: str) -> Iterator[tuple[int, Any]]:
-    """Like `read_all`, but if the text starts with a vector or list, yield its elements."""
-    tokens = _tokens(text)
+def read_entries(text: str) -> Iterator[ParsedValue]:
+    """Yield the rows of a history, which is either a series of top-level values or one vector or list of them."""
+    tokens = _tokenize(text)
     first = next((token for token in tokens if token.kind != "tag"), None)
     if first is None:
         return
     if first.text not in ("[", "("):
         yield from read_all(text)
         return
+
     for token in _element_starts(first, tokens, depth=1):
-        yield token.position, _value(token, tokens, depth=1)
-    for token in tokens:
-        yield token.position, _value(token, tokens, depth=0)
+        yield ParsedValue(token.position, _parse_value(token, tokens, depth=1))
+    for token in tokens:  # Values after the closing bracket.
+        yield ParsedValue(token.position, _parse_value(token, tokens, depth=0))
 
 
 def parse_atom(text: str) -> Any:
@@ -88,51 +100,52 @@ def parse_atom(text: str) -> Any:
 @dataclass(frozen=True, slots=True)
 class _Token:
     kind: str
+    """The name of the group in TOKEN that matched."""
     text: str
     position: int
 
 
-def _tokens(text: str) -> Iterator[_Token]:
+def _tokenize(text: str) -> Iterator[_Token]:
     position = 0
     while position < len(text):
         match = TOKEN.match(text, position)
         if match is None:
-            what = "a string is never closed" if text[position] == '"' else f"unexpected {text[position]!r}"
-            raise EdnError(what, position)
-        if match.lastgroup is not None:
+            message = "a string is never closed" if text[position] == '"' else f"unexpected {text[position]!r}"
+            raise EdnError(message, position)
+        if match.lastgroup is not None:  # Whitespace and comments have no group.
             yield _Token(match.lastgroup, match.group(), position)
         position = match.end()
 
 
-def _next(tokens: Iterator[_Token], after: _Token) -> _Token:
+def _next_token(tokens: Iterator[_Token], after: _Token) -> _Token:
     token = next(tokens, None)
     if token is None:
         raise EdnError(f'the text ends after "{after.text}"', after.position)
     return token
 
 
-def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
+def _parse_value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
     """Parse the value that starts with `token`."""
     while token.kind == "tag":
-        token = _next(tokens, token)
+        token = _next_token(tokens, token)
     match token.kind:
         case "open":
-            return _collection(token, tokens, depth)
+            return _parse_collection(token, tokens, depth)
         case "string":
-            return _string(token)
+            return _parse_string(token)
         case "atom":
             return parse_atom(token.text)
         case "character":
-            return _character(token.text[1:])
+            return _parse_character(token.text[1:])
         case _:
             raise EdnError(f'unexpected "{token.text}"', token.position)
 
 
-def _collection(opening: _Token, tokens: Iterator[_Token], depth: int) -> Any:
+def _parse_collection(opening: _Token, tokens: Iterator[_Token], depth: int) -> Any:
     if depth >= MAX_DEPTH:
         raise EdnError(f"more than {MAX_DEPTH} nested collections", opening.position)
-    parts = [_value(token, tokens, depth + 1) for token in _element_starts(opening, tokens, depth + 1)]
-    return _mapping(opening, parts) if opening.text == "{" else parts
+    elements = [_parse_value(token, tokens, depth + 1) for token in _element_starts(opening, tokens, depth + 1)]
+    return _pair_keys_with_values(opening, elements) if opening.text == "{" else elements
 
 
 def _element_starts(opening: _Token, tokens: Iterator[_Token], depth: int) -> Iterator[_Token]:
@@ -143,24 +156,24 @@ def _element_starts(opening: _Token, tokens: Iterator[_Token], depth: int) -> It
                 raise EdnError(f'"{token.text}" closes what "{opening.text}" opened', token.position)
             return
         if token.kind == "discard":
-            _value(_next(tokens, token), tokens, depth)
+            _parse_value(_next_token(tokens, token), tokens, depth)
         else:
             yield token
     raise EdnError(f'"{opening.text}" is never closed', opening.position)
 
 
-def _mapping(opening: _Token, parts: list[Any]) -> dict[Any, Any]:
+def _pair_keys_with_values(opening: _Token, elements: list[Any]) -> dict[Any, Any]:
     """Pair alternating keys and values. A key that is no string becomes its JSON text."""
-    if len(parts) % 2:
+    if len(elements) % 2:
         raise EdnError("a map has a key without a value", opening.position)
-    keys = parts[::2]
+    keys = elements[::2]
     if any(isinstance(key, list | dict) for key in keys):
         raise EdnError("a map has a collection as a key, which chaosctl does not support", opening.position)
     texts = [key if isinstance(key, str) else msgspec.json.encode(key).decode() for key in keys]
-    return dict(zip(texts, parts[1::2], strict=True))
+    return dict(zip(texts, elements[1::2], strict=True))
 
 
-def _character(name: str) -> str:
+def _parse_character(name: str) -> str:
     """Return the character that follows a backslash as "newline", "u00e9" or "a"."""
     if name in CHARACTERS:
         return CHARACTERS[name]
@@ -168,18 +181,19 @@ def _character(name: str) -> str:
     return chr(int(name[1:], 16)) if is_code_point else name
 
 
-def _string(token: _Token) -> str:
+def _parse_string(token: _Token) -> str:
     """Resolve the escapes of a string literal, including surrogate pairs."""
-    text = ESCAPE.sub(lambda escape: _unescaped(escape, token), token.text[1:-1])
+    text = ESCAPE.sub(lambda escape: _unescape(escape, token), token.text[1:-1])
     try:
+        # As in Java, a character such as an emoji is escaped as two halves. A round trip through UTF-16 joins them.
         return text if text.isascii() else text.encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError as error:
         raise EdnError("a string contains half a character (a lone surrogate)", token.position) from error
 
 
-def _unescaped(escape: re.Match[str], token: _Token) -> str:
+def _unescape(escape: re.Match[str], token: _Token) -> str:
     name = escape.group(1)
-    if len(name) > 1:
+    if len(name) > 1:  # Such as u00e9.
         return chr(int(name[1:], 16))
     if name not in ESCAPES:
         raise EdnError(f"unknown escape \\{name} in a string", token.position)

@@ -1,4 +1,4 @@
-"""A fast path for EDN with one value per line, as Jepsen writes it.
+"""A fast path for EDN (Clojure's data notation) with one value per line, as Jepsen writes its histories.
 
 One regular expression splits the text into pieces, a table translates each distinct piece to JSON, and msgspec parses
 the result. So no Python code runs per value. A line that does not become valid JSON goes to the parser in `edn`.
@@ -25,8 +25,13 @@ PIECE = re.compile(
       | [\s\S]""",
     re.VERBOSE,
 )
+"""Splits EDN into the pieces that `_translate` knows. The last alternative takes any other character, so none is lost.
 
-SET = re.compile(r'"(?:[^"\\]|\\.)*"|#\{([^"(){}\[\];#\\]*)\}')
+A map key is recognised by the `{` or `,` before it, because Jepsen writes commas only between the entries of a map.
+Other layouts give invalid JSON, and so go to the full parser.
+"""
+
+SET_OR_STRING = re.compile(r'"(?:[^"\\]|\\.)*"|#\{([^"(){}\[\];#\\]*)\}')
 """A set of plain values; or a string, which may contain what looks like one."""
 
 LINES_PER_BATCH = 1000
@@ -41,19 +46,29 @@ NO_VALUE: Any = object()
 """Marks a line without exactly one value. None cannot, because it stands for `nil`."""
 
 
-def entries_by_line(lines: Sequence[str]) -> list[tuple[int, Any]] | None:
+NumberedEntry = tuple[int, Any]
+"""A line number, and the value that starts on that line."""
+
+
+def entries_by_line(lines: Sequence[str]) -> list[NumberedEntry] | None:
     """Return the number and value of each line, or None unless every line holds exactly one value."""
-    numbered = [(number, line.strip(" ,\r")) for number, line in enumerate(lines, 1) if not line.startswith(";")]
-    numbered = [(number, line) for number, line in numbered if line]
-    translations = {'"': INVALID_JSON}  # A lone quote starts a string that never ends.
-    parsed: list[tuple[int, Any]] = []
-    for start in range(0, len(numbered), LINES_PER_BATCH):
-        numbers, texts = zip(*numbered[start : start + LINES_PER_BATCH], strict=True)
-        values = _parse_batch(texts, translations)
-        if any(value is NO_VALUE for value in values):
+    numbers = []
+    texts = []
+    for number, line in enumerate(lines, 1):
+        text = line.strip(" ,\r")
+        if text and not line.startswith(";"):  # Skip empty lines and comments.
+            numbers.append(number)
+            texts.append(text)
+
+    # The JSON of each piece seen so far. A lone quote is a piece only if it starts a string that never ends.
+    translations = {'"': INVALID_JSON}
+    values = []
+    for start in range(0, len(texts), LINES_PER_BATCH):
+        batch = _parse_batch(texts[start : start + LINES_PER_BATCH], translations)
+        if any(value is NO_VALUE for value in batch):
             return None
-        parsed += zip(numbers, values, strict=True)
-    return parsed
+        values += batch
+    return list(zip(numbers, values, strict=True))
 
 
 def _parse_batch(lines: Sequence[str], translations: dict[str, str]) -> list[Any]:
@@ -84,12 +99,14 @@ def _may_be_deep(line: str) -> bool:
 def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:
     """Return the values, or None if the translation is not JSON. Caches new pieces in `translations`."""
     if "#{" in text:
-        text = SET.sub(_set_as_vector, text)
+        text = SET_OR_STRING.sub(_set_as_vector, text)
     pieces = PIECE.findall(text)
     for piece in set(pieces).difference(translations):
         if not piece.isdigit() and piece[0] != '"':
             translations[piece] = _translate(piece)
-    json = "".join(map(translations.get, pieces, pieces))  # Numbers and strings are their own translation.
+
+    # This calls `translations.get(piece, piece)`. Whole numbers and strings are JSON already, and so have no entry.
+    json = "".join(map(translations.get, pieces, pieces))
     try:
         values: list[Any] = msgspec.json.Decoder().decode_lines(json)
     except (msgspec.MsgspecError, RecursionError):
@@ -105,20 +122,23 @@ def _set_as_vector(match: re.Match[str]) -> str:
 
 def _translate(piece: str) -> str:
     """Return the JSON for one piece, or INVALID_JSON."""
-    bare = piece.strip(" ,")
-    if not bare:
+    token = piece.strip(" ,")
+    if not token:  # Spaces or commas between two elements.
         return ","
+
     separator = piece[0]
-    key = bare.lstrip("{ ")
+    key = token.lstrip("{ ")
     if separator in "{," and key:  # A map key.
         quoted = key if key.startswith('"') else f'"{key.removeprefix(":")}"'
         return f"{separator}{quoted}:"
-    if bare in BRACKETS:
-        return BRACKETS[bare]
-    if bare.isspace():
-        return bare
-    if bare[0] == "#" and len(bare) > 1:  # A tag.
+
+    if token in BRACKETS:
+        return BRACKETS[token]
+    if token.isspace():  # Such as the newline between two lines of a batch.
+        return token
+    if token[0] == "#" and len(token) > 1:  # A tag.
         return ""
-    value = parse_atom(bare)
-    is_invalid = bare in ("\\", ";", "#") or (isinstance(value, float) and not math.isfinite(value))
+
+    value = parse_atom(token)
+    is_invalid = token in ("\\", ";", "#") or (isinstance(value, float) and not math.isfinite(value))
     return INVALID_JSON if is_invalid else msgspec.json.encode(value).decode()

@@ -1,8 +1,12 @@
 """Compares the operations that clients sent to an application with the effects that its queries listed.
 
-An effect, such as a payment, is a list of IDs. An outcome is a set of effects. An acknowledged ID must have exactly the
-effects of one outcome. Any other ID may also have none. The runner uses this comparison to decide how long to wait.
-The check `effects` and the metric `lost-writes` use it on the last reading.
+An *effect* is something that an operation should cause, such as a payment. The experiment file gives a query for each,
+which lists the IDs of the requests that had this effect. An *outcome* is a valid combination of effects. A request
+that was acknowledged must have exactly the effects of one outcome. Any other request may also have none.
+
+A *reading* is the result of running all queries once. An application may work in the background, so after the workload
+the runner takes readings until that work is done or the time is up. This is the *final wait*. The check `effects` and
+the metric `lost-writes` judge its last reading.
 
 For example, with the only outcome {order, payment}:
 
@@ -13,7 +17,7 @@ For example, with the only outcome {order, payment}:
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -36,7 +40,7 @@ class Contract(msgspec.Struct, frozen=True):
     has_id_in_answer: bool
     """Whether the application chooses the ID, so that a client learns it only from the answer."""
 
-    def repeated(self, counts: Mapping[str, int]) -> list[str]:
+    def repeated_effects(self, counts: Mapping[str, int]) -> list[str]:
         """Return the effects that list an ID more often than they may."""
         return [effect for effect in self.exactly_once if counts[effect] > 1]
 
@@ -55,12 +59,18 @@ class Reading(msgspec.Struct, frozen=True):
 
     @property
     def is_idle(self) -> bool:
-        """Whether the application is known to have no work left."""
+        """Whether the application is known to have no work left. Without a query for pending work, nobody knows."""
         return bool(self.pending) and not any(self.pending.values())
 
 
-Ending = Literal["idle", "deadline", "backlog", "timeout"]
-"""Why the final wait ended. `backlog`: the deadline came while missing effects were still arriving."""
+WaitEnding = Literal["idle", "deadline", "backlog", "timeout"]
+"""Why the final wait ended.
+
+- `idle`: no work was pending, and the readings had stopped changing.
+- `deadline`: the time that the experiment file allows (`expect.deadline`) had passed.
+- `backlog`: that time had passed, but the application was still catching up.
+- `timeout`: the file sets no deadline, and the application stopped making progress without being known to be idle.
+"""
 
 
 class FinalReading(msgspec.Struct, frozen=True):
@@ -68,11 +78,12 @@ class FinalReading(msgspec.Struct, frozen=True):
 
     contracts: dict[str, Contract]
     reading: Reading
-    ending: Ending
+    ending: WaitEnding
     since_ns: int
+    """When the wait began."""
     until_ns: int
     never_stored: list[str] = []
-    """The keys of requests for which no commit reached a server, so that no queue can have their work."""
+    """The keys of requests that a fault stopped before any service had stored them. Their effects cannot come later."""
     overtime_ns: int = 0
     """The part of the wait that only made up for time lost on a busy machine."""
 
@@ -88,12 +99,14 @@ class EffectsRead(RunnerEvent):
     final: FinalReading
 
 
-class Attempt(NamedTuple):
-    """One request with the row that ended it. Retries have the same `key`, which is the value of `{id}`."""
+class RequestAttempt(NamedTuple):
+    """One sending of a request. A retry is another attempt with the same `key`."""
 
     key: str
+    """The ID that the client chose, and put in place of `{id}` in the request. The application may choose another."""
     sent_ns: int
     row: Operation
+    """The row of the history that ended it, or its invocation if none did. An ok row has the ID as its value."""
 
 
 class Trace(NamedTuple):
@@ -101,19 +114,20 @@ class Trace(NamedTuple):
 
     operation: str
     id: str
-    attempt: Attempt | None
+    attempt: RequestAttempt | None
     """The request that was acknowledged, or else the first one. None if no client has learned this ID."""
     counts: dict[str, int]
     """How often each effect of the operation lists the ID."""
     outcome: str | None
+    """The outcome that these effects form, if any."""
 
     @property
     def is_acknowledged(self) -> bool:
         return self.attempt is not None and self.attempt.row.type == "ok"
 
     @property
-    def found(self) -> str:
-        """Such as "1 x order, 2 x payment"."""
+    def counts_text(self) -> str:
+        """The counts for a message, such as "1 x order, 2 x payment"."""
         return ", ".join(f"{count} x {effect}" for effect, count in self.counts.items())
 
     @property
@@ -122,17 +136,20 @@ class Trace(NamedTuple):
         return self.outcome is None and (self.is_acknowledged or any(self.counts.values()))
 
 
-def trace_ids(contracts: Mapping[str, Contract], attempts: Sequence[Attempt], reading: Reading) -> list[Trace]:
+def trace_ids(contracts: Mapping[str, Contract], attempts: Sequence[RequestAttempt], reading: Reading) -> list[Trace]:
     """Return a trace for each ID of each operation that has a contract."""
-    listed = {effect: Counter(ids) for effect, ids in reading.effects.items()}
+    id_counts = {effect: Counter(ids) for effect, ids in reading.effects.items()}
     traces = []
     for operation, contract in contracts.items():
-        ids = _known_ids(contract, (attempt for attempt in attempts if attempt.row.f == operation))
-        if contract.has_id_in_answer:  # The answer with the ID may have been lost.
-            for effect in _own_effects(operation, contracts):
-                ids |= {listed_id: None for listed_id in listed[effect] if listed_id not in ids}
+        own_attempts = [attempt for attempt in attempts if attempt.row.f == operation]
+        ids = _known_ids(contract, own_attempts)
+        if contract.has_id_in_answer:
+            # If an answer was lost, no client knows the ID, and only the queries show it. Trace those IDs too.
+            for effect in _exclusive_effects(operation, contracts):
+                ids |= {listed_id: None for listed_id in id_counts[effect] if listed_id not in ids}
+
         for traced_id, attempt in ids.items():
-            counts = {effect: listed[effect][traced_id] for effect in contract.effects}
+            counts = {effect: id_counts[effect][traced_id] for effect in contract.effects}
             present = {effect for effect, count in counts.items() if count}
             traces.append(Trace(operation, traced_id, attempt, counts, contract.outcome_with(present)))
     return traces
@@ -154,15 +171,15 @@ def final_traces(recording: Recording) -> list[Trace]:
     return trace_ids(final.contracts, attempts_of(recording), final.reading)
 
 
-def attempts_of(recording: Recording) -> list[Attempt]:
+def attempts_of(recording: Recording) -> list[RequestAttempt]:
     """Return all requests that may have reached the application, including retries."""
-    sent = (call for call in calls_of(recording) if call.error not in (NOT_SENT, "connection-refused"))
-    return [Attempt(call.invoked.value, call.invoked.time, call.last) for call in sent]
+    sent_calls = (call for call in calls_of(recording) if call.error not in (NOT_SENT, "connection-refused"))
+    return [RequestAttempt(call.invoked.value, call.invoked.time, call.last) for call in sent_calls]
 
 
-def _known_ids(contract: Contract, attempts: Iterable[Attempt]) -> dict[str, Attempt | None]:
+def _known_ids(contract: Contract, attempts: Iterable[RequestAttempt]) -> dict[str, RequestAttempt | None]:
     """Return the IDs that clients know, each with its acknowledged request, or else its first one."""
-    ids: dict[str, Attempt | None] = {}
+    ids: dict[str, RequestAttempt | None] = {}
     for attempt in attempts:
         if attempt.row.type == "ok":
             ids[attempt.row.value] = attempt
@@ -171,7 +188,13 @@ def _known_ids(contract: Contract, attempts: Iterable[Attempt]) -> dict[str, Att
     return ids
 
 
-def _own_effects(operation: str, contracts: Mapping[str, Contract]) -> Iterator[str]:
-    """Yield the effects that only this operation has. An unknown ID in a shared effect may belong to another one."""
-    shared = {effect for name, other in contracts.items() if name != operation for effect in other.effects}
-    return (effect for effect in contracts[operation].effects if effect not in shared)
+def _exclusive_effects(operation: str, contracts: Mapping[str, Contract]) -> list[str]:
+    """Return the effects that only this operation has.
+
+    If both `buy` and `renew` cause a payment, an ID that only the payments list could belong to either of them.
+    """
+    shared_effects = set()
+    for name, contract in contracts.items():
+        if name != operation:
+            shared_effects.update(contract.effects)
+    return [effect for effect in contracts[operation].effects if effect not in shared_effects]

@@ -1,4 +1,4 @@
-"""Finds events by name, in little memory.
+"""Finds the events of a run by name, in little memory. `events.py` builds one index per run, and all checks share it.
 
 An hour of Raft has 3.6 million events, which take a gigabyte as objects. So the index compresses the rows of each name
 in blocks, and a reader unpacks one block at a time. A short run fills no block, and pays nothing for this.
@@ -12,18 +12,18 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 from chaosctl.history.seen_events import SeenEvents
 from chaosctl.node.messages import RUNNER
 
 ROWS_PER_BLOCK = 4096
 
-_NumberedRow = tuple[int, Event]
-"""A row after its position in the log."""
+_NumberedRow = tuple[int, EventRow]
+"""The position of a row in the log, and the row. The position restores the order across names."""
 
 
 class EventName(NamedTuple):
-    """The name of an event, and who recorded it. A node may use a name that the runner uses too."""
+    """The name of an event, and who recorded it. The runner, which conducts the run, and a node may use one name."""
 
     name: str
     from_runner: bool = False
@@ -32,21 +32,26 @@ class EventName(NamedTuple):
 class EventIndex:
     """The events of a run, without those that a node sent a second time."""
 
-    def __init__(self, rows: Iterable[Event]) -> None:
-        self._by_name: defaultdict[tuple[str, bool], _Blocks] = defaultdict(_Blocks)
-        seen = SeenEvents()
+    def __init__(self, rows: Iterable[EventRow]) -> None:
+        # A key equals an `EventName`. A plain tuple is faster to build for millions of rows.
+        self._by_name: defaultdict[tuple[str, bool], _CompressedRows] = defaultdict(_CompressedRows)
+        seen_events = SeenEvents()
         for position, row in enumerate(rows):
-            if not row.id or seen.is_new(row.id):
-                self._by_name[row.event, row.role == RUNNER].append((position, row))
+            if row.id:  # Without an ID, a repeat cannot be recognised.
+                is_first_copy = seen_events.mark_seen(row.id)
+                if not is_first_copy:
+                    continue
+            from_runner = row.role == RUNNER
+            self._by_name[row.event, from_runner].append((position, row))
 
-    def rows(self, names: Iterable[EventName]) -> Iterator[Event]:
+    def rows(self, names: Iterable[EventName]) -> Iterator[EventRow]:
         """Yield the rows that have one of these names, in the order of the log."""
         selected = [self._by_name[name] for name in set(names) if name in self._by_name]
         for _position, row in heapq.merge(*selected):
             yield row
 
 
-class _Blocks:
+class _CompressedRows:
     """A list of rows that only grows. All but the newest are compressed."""
 
     def __init__(self) -> None:

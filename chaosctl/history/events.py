@@ -3,14 +3,17 @@
     for vote in events_of(recording, Voted):
         print(vote.node, vote.term, vote.candidate)
 
-Events are in the order in which the runner read them, which says nothing about their real order on different nodes.
-A node may also send a durable event late, or again, after a restart. `events_of` drops such repeats, and `by_node`
-restores each node's own order.
+An *event* is a node's report of something that it did, or an observation of the runner, which conducts the run. Events
+are in the order in which the runner read them, which says nothing about their real order on different nodes.
+
+A node saves a *durable* event on its disk, so that a crash cannot lose it. After a restart, it may send that event late
+or a second time. So events have IDs: "n1/0/17" is event 17 of node n1 in its *incarnation* 0, before any restart.
+With these IDs, `events_of` drops the repeats, and `group_by_node` restores each node's own order.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
@@ -18,7 +21,7 @@ from chaosctl import progress
 from chaosctl.history.event_index import EventIndex, EventName
 from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 
 E = TypeVar("E", bound=RecordedEvent)
 
@@ -35,16 +38,19 @@ def events_of(recording: Recording, *types: type[E]) -> list[E]:
 
 def iter_events(recording: Recording, *types: type[E]) -> Iterator[E]:
     """Like `events_of`, but one at a time. Use it for events that occur with every operation."""
-    by_name = {str(kind.__struct_config__.tag): kind for kind in types}
-    assert len(by_name) == len(set(types)), "the types read different event names"
-    names = [EventName(name, kind.from_runner) for name, kind in by_name.items()]
+    # The name of a type's events is its msgspec tag.
+    types_by_name = {str(event_type.__struct_config__.tag): event_type for event_type in types}
+    assert len(types_by_name) == len(set(types)), "the types read different event names"
+    names = [EventName(name, event_type.from_runner) for name, event_type in types_by_name.items()]
+
     for row in event_rows(recording, names):
-        kind = by_name[row.event]
-        if not kind.marker or kind.marker in row.fields:
-            yield kind.from_row(row)
+        event_type = types_by_name[row.event]
+        # Unrelated events may share a name, such as "committed". Then only the wanted ones have the field `marker`.
+        if not event_type.marker or event_type.marker in row.fields:
+            yield event_type.from_row(row)
 
 
-def node_events(recording: Recording, *names: str) -> list[Event]:
+def node_events(recording: Recording, *names: str) -> list[EventRow]:
     """Return the rows that nodes emitted under these names, each once. Use `events_of` to read their fields."""
     return list(event_rows(recording, map(EventName, names)))
 
@@ -54,7 +60,7 @@ def was_emitted(recording: Recording, *names: str) -> bool:
     return any(event_rows(recording, map(EventName, names)))
 
 
-def event_rows(recording: Recording, names: Iterable[EventName]) -> Iterator[Event]:
+def event_rows(recording: Recording, names: Iterable[EventName]) -> Iterator[EventRow]:
     """Yield the rows that have one of these names, each once."""
     return _index(recording).rows(names)
 
@@ -65,7 +71,7 @@ def last_event_ns(recording: Recording) -> int:
     return max((row.time for row in recording.events), default=0)
 
 
-def by_node(events: Iterable[E]) -> dict[str, list[E]]:
+def group_by_node(events: Iterable[E]) -> dict[str, list[E]]:
     """Group events by node, in the order of emission. Without IDs such as "n1/0/17", a node's order stays as given."""
     groups: defaultdict[str, list[E]] = defaultdict(list)
     for event in events:
@@ -74,12 +80,12 @@ def by_node(events: Iterable[E]) -> dict[str, list[E]]:
 
 
 def incarnation_of(event: RecordedEvent) -> int:
-    """Return the incarnation that emitted an event. A later one may have sent it."""
-    parsed = _parse_id(event)
-    return parsed.incarnation if parsed else event.incarnation
+    """Return how often a node had restarted when it emitted an event. It may have sent it only after a restart."""
+    event_id = _parse_id(event)
+    return event_id.incarnation if event_id else event.incarnation
 
 
-def key_of(value: Any) -> bytes:
+def json_key(value: object) -> bytes:
     """Return a hash key for a JSON value. Unlike in Python, 1, 1.0 and true differ."""
     return msgspec.json.encode(value, order="deterministic")
 
@@ -92,13 +98,13 @@ def _index(recording: Recording) -> EventIndex:
 
 def _in_emission_order(events: list[E]) -> list[E]:
     """Sort one node's events by their IDs. If any ID has another form, keep the given order."""
-    order = []
+    sort_keys = []
     for position, event in enumerate(events):
         event_id = _parse_id(event)
         if event_id is None:
             return events
-        order.append((event_id, position))
-    return [events[position] for _, position in sorted(order)]
+        sort_keys.append((event_id, position))
+    return [events[position] for _, position in sorted(sort_keys)]
 
 
 class _EventId(NamedTuple):

@@ -1,6 +1,10 @@
-"""explore.json: what `chaosctl explore` found in an application. It lies in the folder of the run with all trials.
+"""The schema and the reader of explore.json: what `chaosctl explore` found in a user's application.
 
 A *trial* is one request to the application, with one fault at one of the messages that the request causes.
+All trials are part of one run, and the file is in that run's folder. Trials that go wrong in the same way form one
+`Finding`. The search then repeats such a trial alone, to see whether it goes wrong again.
+
+`search/application/` writes the file, and reports read it.
 """
 
 from pathlib import Path
@@ -8,11 +12,13 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.errors import BadInput, cannot_read
-from chaosctl.history.folder import below, read_run
+from chaosctl.error_messages import cannot_read
+from chaosctl.errors import BadInput
+from chaosctl.history.folder import safe_join
 from chaosctl.history.request_flow import RequestFlow, request_flow
+from chaosctl.history.stored_run import read_run
 
-EXPLORATION = "explore.json"
+EXPLORATION_FILE = "explore.json"
 
 
 class Finding(msgspec.Struct, kw_only=True):
@@ -23,10 +29,10 @@ class Finding(msgspec.Struct, kw_only=True):
     why: str
     """What the checks say."""
     faults: list[str]
-    """The faults of these trials. The other fields are about the first one."""
+    """The fault of each of these trials. The fields below are about the first trial."""
     request_id: str
     observed: str
-    """What the client was told, and which effects were found."""
+    """What the client was told, and which effects of the request (such as a payment) were found."""
     repeated: int = 0
     """How often the trial ran alone, on new servers."""
     reproduced: int = 0
@@ -34,44 +40,49 @@ class Finding(msgspec.Struct, kw_only=True):
     file: str
     """The experiment that repeats the trial."""
     run: list[str] = []
-    """The parts of the path from this folder to the run that has the request."""
+    """The run that has the request, as the parts of a path from the folder of explore.json."""
 
     def flow_in(self, folder: Path) -> RequestFlow:
         """Read the messages of the request, given the folder of explore.json. Raises BadInput for a damaged run."""
-        return request_flow(read_run(below(folder, *self.run)).recording, self.request_id)
+        run = read_run(safe_join(folder, *self.run))
+        return request_flow(run.recording, self.request_id)
 
 
-class Exploration(msgspec.Struct, kw_only=True):
+class ApplicationExploration(msgspec.Struct, kw_only=True):
     """The output of `explore --json` for an application."""
 
     experiment: str
     folder: str
     verdict: Literal["pass", "fail", "unknown"]
     expected: str
+    """The verdict that the experiment file expects."""
     exit_code: int
     why: str
     is_interrupted: bool
     messages: int
     """The number of messages at which faults were planned."""
     planned: int
+    """The number of trials that were planned."""
     tried: int
+    """The number of trials that ran."""
     findings: list[Finding]
     gaps: list[str]
     """What should have been tested and was not. Each prevents a pass."""
     not_tested: list[str]
     """What an exploration leaves out by design."""
     first_finding_s: float | None
-    """Counted from the moment at which all services were ready, like `search_s`."""
+    """The time until the first finding, if any. Like `search_s`, it counts from when all services were ready."""
     search_s: float
-    """The time for all trials and the final wait."""
+    """The time for all trials, and for the wait after them until the application had finished its work."""
     wall_s: float
+    """The real time that the whole command took."""
 
 
-def read_exploration(folder: Path) -> Exploration | None:
+def read_exploration(folder: Path) -> ApplicationExploration | None:
     """Return the exploration in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
-    file = below(folder, EXPLORATION)
+    file = safe_join(folder, EXPLORATION_FILE)
     try:
-        return msgspec.json.decode(file.read_bytes(), type=Exploration)
+        return msgspec.json.decode(file.read_bytes(), type=ApplicationExploration)
     except FileNotFoundError:
         return None
     except OSError as error:

@@ -1,4 +1,14 @@
-"""The schemas of verdict.json (`Findings`) and baseline.json (`BaselineComparison`).
+"""The schemas of verdict.json (`VerdictDocument`) and baseline.json (`BaselineComparison`).
+
+`verdict/` fills them in, and reports read them back. Field names are keys of these files. As in Jepsen, `valid` is the
+verdict of one check or threshold, and `why` is always a sentence for the user.
+
+A *check* tests one guarantee, such as linearizability. A *threshold* is a limit on a metric, such as availability.
+A *baseline* holds the saved metrics of an experiment over several seeds, with which later runs are compared.
+
+A result is *suspected* if it looks like a failure, but a short run or a busy machine could also explain it. Its verdict
+is unknown. Two settings of the experiment give a run more time. In the *grace period* (`grace`), all faults have ended
+and the clients continue. During `settle`, which follows, the clients are silent.
 
 Operations are identified by the `index` of their rows in history.jsonl.
 """
@@ -9,6 +19,9 @@ from enum import IntEnum, StrEnum
 import msgspec
 
 from chaosctl.errors import ExitCode
+
+SIMULATION_LIMIT = "simulation-limit"
+"""The `cause` of a run that the simulation had to stop: a deadlock, an endless loop or a storm of messages."""
 
 
 class Verdict(StrEnum):
@@ -27,6 +40,9 @@ class Verdict(StrEnum):
         return cls.PASS
 
 
+# The result of one check.
+
+
 class Evidence(msgspec.Struct, frozen=True):
     """One fact behind a result: a sentence, and the rows that support it."""
 
@@ -38,7 +54,7 @@ class Evidence(msgspec.Struct, frozen=True):
     messages: tuple[int, ...] = ()
     """Ids of messages."""
     faults: tuple[int, ...] = ()
-    """Occurrences of faults."""
+    """Faults, by the `occurrence` of their rows in faults.jsonl."""
     time_ns: int | None = None
     node: str = ""
     """A node whose stderr may explain the finding."""
@@ -46,7 +62,7 @@ class Evidence(msgspec.Struct, frozen=True):
     """If `text` names the time: the sentence without it, for tables with a column of times."""
 
 
-class Effect(msgspec.Struct, kw_only=True):
+class LinearizationStep(msgspec.Struct, kw_only=True):
     """One step of a linearization."""
 
     operation: int
@@ -55,7 +71,7 @@ class Effect(msgspec.Struct, kw_only=True):
     """The object's state afterwards, as JSON."""
 
 
-class Contradiction(msgspec.Struct, kw_only=True):
+class Counterexample(msgspec.Struct, kw_only=True):
     """A counterexample to linearizability: the shortest prefix of one object's history that has no valid order."""
 
     key: str
@@ -67,7 +83,7 @@ class Contradiction(msgspec.Struct, kw_only=True):
     """Invocation of the operation with the wrong answer: the one that ends at `until`, or an earlier stale read."""
     involved: list[int] = []
     """Invocations that remain after shrinking the prefix."""
-    order: list[Effect] = []
+    order: list[LinearizationStep] = []
     """A valid order of the prefix without its last row."""
     instead: list[str] = []
     """Answers that would have been valid for `stuck`, as JSON."""
@@ -102,12 +118,16 @@ class Rank(IntEnum):
 
 
 class Overdue(msgspec.Struct, frozen=True):
-    """Something that has not happened yet. `verdict.result.overdue` explains the fields."""
+    """Something that should have happened and has not yet. `verdict/liveness.py` decides whether it is too late."""
 
     since_ns: int
+    """Since when it has been due."""
     waits_for: tuple[str, ...]
+    """The nodes without which it cannot happen."""
     needs_ns: int | None = None
+    """How long it may take; None for the system's recovery time."""
     until_ns: int | None = None
+    """When it was last seen missing; None for the end of the grace period."""
 
 
 class CheckResult(msgspec.Struct, frozen=True):
@@ -117,7 +137,8 @@ class CheckResult(msgspec.Struct, frozen=True):
     why: str = ""
     evidence: list[Evidence] = []
     counts: dict[str, int] = {}
-    contradiction: Contradiction | None = None
+    """How much the check compared, such as the number of reads."""
+    contradiction: Counterexample | None = None
     """Why no order of effects exists, for the drawing."""
     cycle: Cycle | None = None
     """The dependency cycle between transactions, for the drawing."""
@@ -127,9 +148,12 @@ class CheckResult(msgspec.Struct, frozen=True):
     is_suspected: bool = False
     """The check found something, but the run was too short or too disturbed to call it a failure."""
     more_time_s: dict[str, float] = {}
-    """The value of `grace` or `settle` that clears or confirms the suspicion."""
+    """The longer times with which a new run would clear or confirm the suspicion, such as {"grace": 4.0}."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
+
+
+# verdict.json
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):
@@ -138,6 +162,7 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     metric: str
     valid: str
     phase: str = "all"
+    """This and the next three fields select one value of the metric, as in `RunMetrics.find`."""
     side: str | None = None
     f: str | None = None
     type: str | None = None
@@ -148,21 +173,24 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     samples: int = 0
     why: str = ""
     is_suspected: bool = False
+    """The threshold was missed, but a busy machine may be to blame."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
 
 
-class Findings(msgspec.Struct, kw_only=True):
+class VerdictDocument(msgspec.Struct, kw_only=True):
     """The content of verdict.json."""
 
     verdict: str
     expected: str = "pass"
+    """The verdict that the experiment file expects."""
     as_expected: bool = True
     exit_code: int = 0
     why: str = ""
     cause: str = ""
     """What `why` is about: a check, a threshold's metric, or a gap such as "incomplete". Empty for a pass."""
     reasons: list[str] = []
+    """What else keeps the run from passing, such as a fault that had no effect."""
     checks: dict[str, CheckResult] = {}
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""
@@ -173,22 +201,28 @@ class Findings(msgspec.Struct, kw_only=True):
     @property
     def violated(self) -> list[str]:
         """The names of the failed checks, then the metrics of the failed thresholds."""
-        checks = [name for name, check in self.checks.items() if check.valid == "fail"]
-        return checks + [threshold.metric for threshold in self.thresholds if threshold.valid == "fail"]
+        checks = [name for name, check in self.checks.items() if check.valid == Verdict.FAIL]
+        return checks + [threshold.metric for threshold in self.thresholds if threshold.valid == Verdict.FAIL]
 
     @property
     def has_suspected_check(self) -> bool:
-        """Whether a check found something that may be a bug. Another run cannot clear that."""
+        """Whether a check found something that may be a bug. Another run that passes may only have missed it."""
         return any(check.is_suspected for check in self.checks.values())
 
     @property
     def is_suspected(self) -> bool:
-        """Whether the run is not as expected because of a suspected check or threshold. No search tolerates that."""
-        is_open = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
-        return is_open and self.exit_code == ExitCode.UNKNOWN
+        """Whether the run is not as expected because of a suspected check or threshold, or a possible livelock.
+
+        A search over many runs may pass with a few unknown ones, but never with one of these.
+        """
+        has_suspicion = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
+        return (has_suspicion or self.cause == SIMULATION_LIMIT) and self.exit_code == ExitCode.UNKNOWN
 
 
-class Change(msgspec.Struct, kw_only=True):
+# baseline.json
+
+
+class BaselineChange(msgspec.Struct, kw_only=True):
     """One difference from the baseline."""
 
     what: str
@@ -207,7 +241,7 @@ class Change(msgspec.Struct, kw_only=True):
     seed_before: float | None = None
     seed_now: float | None = None
     spread: tuple[float, float] | None = None
-    """Range of the baseline's seeds, if it explains the change."""
+    """Lowest and highest value of the baseline's seeds. Set if the change exceeds the tolerance, but may be chance."""
 
 
 class BaselineComparison(msgspec.Struct, kw_only=True):
@@ -220,6 +254,6 @@ class BaselineComparison(msgspec.Struct, kw_only=True):
     """The results folder as the user named it."""
     worse: int
     """Number of metrics that got worse, plus one if the verdict did."""
-    changes: list[Change]
+    changes: list[BaselineChange]
     not_compared: list[str] = []
     """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""

@@ -1,7 +1,8 @@
 """Turns the rows of an imported history into operations and faults, whatever the file's format was.
 
-Other tools may omit times, processes, invocations or operation names. The builder fills them in without adding an order
-that the file does not state.
+An operation has two rows: its *invocation*, and a *completion* of the type ok, fail or info (outcome unknown). `f` is
+its name. Other tools may omit times, processes, invocations or names. The builder fills them in without adding an order
+that the file does not state, because an invented order could make a correct history fail.
 
 A *process* is a sequential client, and the *nemesis* is Jepsen's process for faults. A transaction is a list of
 *micro-operations* such as `["r", key, value]`, as in Elle. Fields of a `RawRow` are untrusted, and may have any type.
@@ -19,17 +20,24 @@ from chaosctl.history.records import Operation
 from chaosctl.text import shorten
 
 MAX_DIAGNOSTICS = 20
+"""The import stops after this many errors."""
+
 TYPES = ("invoke", "ok", "fail", "info")
 
-ROW_NS = 1_000_000
+ROW_INTERVAL_NS = 1_000_000
 """Time between two rows of a history without times."""
 
 MAX_TIME_NS = 1 << 62
+"""A valid time is closer to 0 than this. From here on, it would not sort before `records.END_OF_TIME`."""
 
-READS = frozenset({"r", "read"})
-MICRO_OPERATIONS = READS | {"w", "write", "append"}
+READ_NAMES = frozenset({"r", "read"})
+MICRO_OPERATION_NAMES = READ_NAMES | {"w", "write", "append"}
 
 MICRO_OPERATION_LENGTH = 3
+"""Name, key and value."""
+
+MAX_EXCERPT_CHARS = 100
+MAX_QUOTE_CHARS = 40
 
 
 @dataclass(frozen=True)
@@ -60,57 +68,62 @@ class HistoryBuilder:
     nemesis: Nemesis = field(default_factory=Nemesis)
     diagnostics: list[Diagnostic] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    pending: dict[int, Operation] = field(default_factory=dict)
+    """Sentences that tell the user what the builder had to assume."""
+    open_invocations: dict[int, Operation] = field(default_factory=dict)
     """The invocation that each process has not completed yet."""
     process_numbers: dict[str, int] = field(default_factory=dict)
-    """Negative numbers for processes that have a name. `process_names` is the inverse."""
+    """Operations need a process number, so each named process gets a negative one. `process_names` is the inverse."""
     process_names: dict[int, str] = field(default_factory=dict)
-    anonymous: set[int] = field(default_factory=set)
-    """Processes without a name that have an operation under way."""
-
+    anonymous_processes: set[int] = field(default_factory=set)
+    """An invocation without a process gets a process of its own. These are the ones that have not completed yet."""
     min_process: int = 0
-    """The lowest process number in the file. Named processes get lower ones."""
-
+    """The lowest process number in the file, or 0 if none is negative. Named processes get lower ones."""
     has_times: bool = False
-    """Whether every row has a valid time. Otherwise the rows are placed ROW_NS apart."""
+    """Whether every row has a valid time. Otherwise the rows are placed ROW_INTERVAL_NS apart."""
 
     def add_rows(self, rows: list[RawRow]) -> None:
         """Validate and add all rows of the file. Errors go to `diagnostics`."""
         rows = self._normalize_transactions(rows)
-        clients = [row for row in rows if not _is_nemesis(row.process)]
+        client_rows = [row for row in rows if not _is_nemesis(row.process)]
         self.has_times = bool(rows) and all(_is_valid_time(row.time) for row in rows)
-        if clients and all(row.type != "invoke" for row in clients):
+        if client_rows and all(row.type != "invoke" for row in client_rows):
             rows = self._with_invocations(rows)
-        self.min_process = min([0, *(row.process for row in rows if type(row.process) is int)])
+
+        numbered_processes = [row.process for row in rows if type(row.process) is int]
+        self.min_process = min([0, *numbered_processes])
         for row in rows:
             self._add_row(row)
 
-    def report(self, line: int, what: str, column: int = 1) -> None:
+    def report(self, line: int, message: str, column: int = 1) -> None:
         """Record an error. Raises BadInput once there are MAX_DIAGNOSTICS."""
-        source = excerpt(self.lines[line - 1] if 0 < line <= len(self.lines) else "")
+        source = excerpt(self.lines[line - 1]) if 0 < line <= len(self.lines) else ""
         column = min(column, len(source) or 1)
-        width = len(source) - column + 1
-        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", what, source, width))
+        width = len(source) - column + 1  # Underline the rest of the line.
+        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", message, source, width))
         if len(self.diagnostics) >= MAX_DIAGNOSTICS:
             raise BadInput(self.diagnostics)
 
     def _normalize_transactions(self, rows: list[RawRow]) -> list[RawRow]:
         """Complete Elle's short form, in which a transaction has no `f` and a read may have no value."""
-        clients = [row for row in rows if not _is_nemesis(row.process)]
-        values = [row.value for row in clients if row.value not in (None, [])]
+        client_rows = [row for row in rows if not _is_nemesis(row.process)]
+        values = [row.value for row in client_rows if row.value not in (None, [])]
         if not values or not all(_is_transaction(value) for value in values):
             return rows
 
-        is_named = all(row.f == "txn" for row in clients)
+        are_all_named_txn = all(row.f == "txn" for row in client_rows)
         has_short_reads = any(len(part) < MICRO_OPERATION_LENGTH for value in values for part in value)
-        if is_named and not has_short_reads:
+        if are_all_named_txn and not has_short_reads:
             return rows
-        if not is_named:
+        if not are_all_named_txn:
             self.notes.append("Every value is a list of reads and writes, so each operation counts as a transaction.")
         return [row if _is_nemesis(row.process) else replace(row, f="txn", value=_pad_reads(row.value)) for row in rows]
 
     def _with_invocations(self, rows: list[RawRow]) -> list[RawRow]:
-        """Insert an invocation for each completion, at the earliest possible position."""
+        """Insert an invocation for each completion, directly after the previous completion of its process.
+
+        This is the earliest possible position, so the operation is concurrent with as many others as it can be.
+        For example, `ok A, ok B, ok A` of two processes becomes `invoke A, invoke B, ok A, invoke A, ok B, ok A`.
+        """
         self.notes.append(
             "The history has no invocations. Each operation counts from the end of the previous one of its process."
         )
@@ -122,13 +135,13 @@ class HistoryBuilder:
             if _is_nemesis(row.process):
                 continue
             process = _process_name(row.process)
-            earliest = idle_since.get(process, 0)
-            preceding = rows[max(0, earliest - 1)]
-            invocation = replace(row, type="invoke", time=preceding.time, error=None, index=None)
-            invocations_before.setdefault(earliest, []).append(invocation)
+            earliest_position = idle_since.get(process, 0)
+            preceding_row = rows[max(0, earliest_position - 1)]
+            invocation = replace(row, type="invoke", time=preceding_row.time, error=None, index=None)
+            invocations_before.setdefault(earliest_position, []).append(invocation)
             idle_since[process] = position + 1
 
-        merged = []
+        merged: list[RawRow] = []
         for position, row in enumerate(rows):
             merged += invocations_before.get(position, [])
             merged.append(replace(row, index=None))
@@ -138,58 +151,65 @@ class HistoryBuilder:
         if row.type is None:
             self.report(row.line, f"row has no type. Valid types: {', '.join(TYPES)}.")
         elif row.type not in TYPES:
-            near = difflib.get_close_matches(str(row.type), TYPES, 1)
-            hint = f'Did you mean "{near[0]}"?' if near else f"Valid types: {', '.join(TYPES)}."
+            close_matches = difflib.get_close_matches(str(row.type), TYPES, 1)
+            hint = f'Did you mean "{close_matches[0]}"?' if close_matches else f"Valid types: {', '.join(TYPES)}."
             self.report(row.line, f"unknown type {quote(row.type)}. {hint}")
         elif _is_nemesis(row.process):
             if isinstance(row.f, str) and row.type != "invoke":
                 self.nemesis.add_operation(row.f, row.value, self._time_ns(row))
         elif row.type == "invoke":
-            self._invoke(row)
+            self._add_invocation(row)
         else:
-            self._complete(row)
+            self._add_completion(row)
 
-    def _invoke(self, row: RawRow) -> None:
+    def _add_invocation(self, row: RawRow) -> None:
         if not isinstance(row.f, str) or not row.f:
             self.report(row.line, f"f must be the name of the operation, not {quote(row.f)}.")
             return
         process = self._process_number(_anonymous_name(row) if row.process is None else row.process)
         if row.process is None:
-            self.anonymous.add(process)
-        self.pending[process] = self._add_operation(row, process, row.f)
+            self.anonymous_processes.add(process)
+        self.open_invocations[process] = self._add_operation(row, process, row.f)
 
-    def _complete(self, row: RawRow) -> None:
+    def _add_completion(self, row: RawRow) -> None:
         """Add a completion, if it fits the open operation of its process."""
         process = self._match_anonymous(row) if row.process is None else self._process_number(row.process)
         if process is None:
             return
-        invoked = self.pending.get(process)
+        invoked = self.open_invocations.get(process)
         if invoked is None or row.f not in (None, invoked.f):
             started = invoked.f if invoked else "no operation"
             self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {started}.")
             return
 
-        del self.pending[process]
-        self.anonymous.discard(process)
+        del self.open_invocations[process]
+        self.anonymous_processes.discard(process)
         completed = self._add_operation(row, process, invoked.f)
 
         # A file may give these fields in only one of the two rows.
-        invoked.final = completed.final = invoked.final or completed.final
+        is_final = invoked.final or completed.final
+        invoked.final = is_final
+        completed.final = is_final
         invoked.node = invoked.node or completed.node
         completed.node = completed.node or invoked.node
 
-    def _process_number(self, process: Any) -> int:
+    def _process_number(self, process: object) -> int:
         """Return the number of a process: its own, or one below zero for a name."""
         if type(process) is int:
             return process
         name = _process_name(process)
-        number = self.process_numbers.setdefault(name, self.min_process - 1 - len(self.process_numbers))
-        self.process_names[number] = name
-        return number
+        if name not in self.process_numbers:
+            lowest_used = self.min_process - len(self.process_numbers)
+            number = lowest_used - 1
+            self.process_numbers[name] = number
+            self.process_names[number] = name
+        return self.process_numbers[name]
 
     def _match_anonymous(self, row: RawRow) -> int | None:
         """Return the process of the only open operation that the row can complete. Otherwise report an error."""
-        candidates = [process for process in self.anonymous if row.f in (None, self.pending[process].f)]
+        candidates = [
+            process for process in self.anonymous_processes if row.f in (None, self.open_invocations[process].f)
+        ]
         if len(candidates) == 1:
             return candidates[0]
         if candidates:
@@ -200,13 +220,15 @@ class HistoryBuilder:
 
     def _add_operation(self, row: RawRow, process: int, f: str) -> Operation:
         if self.operations and row.index is not None and row.index <= self.operations[-1].index:
-            before = self.operations[-1].index
-            self.report(row.line, f"index {row.index} follows {before}, but indexes must increase.")
+            previous_index = self.operations[-1].index
+            self.report(row.line, f"index {row.index} follows {previous_index}, but indexes must increase.")
+
         optional_fields = dict(row.optional_fields)
         if process in self.process_names:
             optional_fields.setdefault("client", self.process_names[process])
         error = row.error if isinstance(row.error, list) or row.error is None else [row.error]
         index = len(self.operations) if row.index is None else row.index
+
         operation = Operation(
             index=index,
             time=self._time_ns(row),
@@ -223,41 +245,47 @@ class HistoryBuilder:
     def _time_ns(self, row: RawRow) -> int:
         """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
         if not self.has_times:
-            return len(self.operations) * ROW_NS
+            return len(self.operations) * ROW_INTERVAL_NS
         previous_ns = self.operations[-1].time if self.operations else -MAX_TIME_NS
         return max(previous_ns, int(row.time))
 
 
-def quote(value: Any) -> str:
+# Untrusted text in error messages.
+
+
+def quote(value: object) -> str:
     """Return an untrusted value in a short form for an error message."""
-    return excerpt(repr(value), 40)
+    return excerpt(repr(value), MAX_QUOTE_CHARS)
 
 
-def excerpt(text: str, limit: int = 100) -> str:
+def excerpt(text: str, limit: int = MAX_EXCERPT_CHARS) -> str:
     """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
-    shown = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
-    return shorten(shown, limit)
+    printable = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
+    return shorten(printable, limit)
+
+
+# Recognising and completing untrusted values.
 
 
 def _is_valid_time(time: object) -> bool:
     return type(time) is int and abs(time) < MAX_TIME_NS  # `isinstance` would accept true and false.
 
 
-def _is_nemesis(process: Any) -> bool:
+def _is_nemesis(process: object) -> bool:
     return isinstance(process, str) and process == NEMESIS
 
 
-def _is_transaction(value: Any) -> bool:
+def _is_transaction(value: object) -> bool:
     """Return whether a value is a list of parts such as ["r", key, value]."""
     return isinstance(value, list) and bool(value) and all(map(_is_micro_operation, value))
 
 
-def _is_micro_operation(part: Any) -> bool:
+def _is_micro_operation(part: object) -> bool:
     if not isinstance(part, list) or not part or not isinstance(part[0], str):
         return False
     if len(part) == MICRO_OPERATION_LENGTH - 1:  # A read may omit its value.
-        return part[0] in READS
-    return len(part) == MICRO_OPERATION_LENGTH and part[0] in MICRO_OPERATIONS
+        return part[0] in READ_NAMES
+    return len(part) == MICRO_OPERATION_LENGTH and part[0] in MICRO_OPERATION_NAMES
 
 
 def _pad_reads(value: Any) -> Any:
@@ -271,6 +299,6 @@ def _anonymous_name(row: RawRow) -> str:
     return f"the client of line {row.line}"
 
 
-def _process_name(process: Any) -> str:
+def _process_name(process: object) -> str:
     """Return a name for a process that keeps 1 and "1" apart."""
     return process if isinstance(process, str) and not process.isdecimal() else json.dumps(process, default=str)

@@ -1,5 +1,6 @@
 """Imports histories from other tools: Jepsen's EDN files and logs, Porcupine's key-value histories, and JSON.
 
+A history lists what clients asked and what they were told, so that checks can judge a run that chaosctl did not make.
 The format is detected from the content, and a file may be compressed with gzip. This module parses the rows, and
 `history_builder` turns them into operations. Values are never changed.
 
@@ -12,6 +13,7 @@ import codecs
 import gzip
 import json
 import re
+import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,9 +22,11 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.errors import BadInput, Diagnostic, cannot_read
-from chaosctl.history.edn import MAX_DEPTH, EdnError, entries, read_all
-from chaosctl.history.edn_lines import entries_by_line
+from chaosctl.error_messages import cannot_read
+from chaosctl.errors import BadInput, Diagnostic
+from chaosctl.history.edn import MAX_DEPTH, EdnError, read_all, read_entries
+from chaosctl.history.edn_lines import NumberedEntry, entries_by_line
+from chaosctl.history.folder import FAULTS_FILE, invalid_file_error
 from chaosctl.history.history_builder import TYPES, HistoryBuilder, RawRow, excerpt, quote
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, Operation, read_rows
@@ -30,7 +34,7 @@ from chaosctl.history.records import FaultRow, Operation, read_rows
 GZIP_MAGIC = b"\x1f\x8b"
 MAX_DECOMPRESSED_BYTES = 2_000_000_000
 
-LOGGER = "jepsen.util"
+JEPSEN_LOGGER = "jepsen.util"
 """The logger to which Jepsen writes operations, and some warnings."""
 
 LOG_ROW = re.compile(
@@ -45,48 +49,55 @@ LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'
 
 EDN_STARTS = ("{", "[", "(", "#", ";")
 JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
+"""EDN starts with brackets too. Only JSON has a quoted key that a colon follows."""
 
 JSON_SEPARATOR = re.compile(r"[\s,]*[\[\]]?\s*")
+"""What may stand between two operations: whitespace, commas, and a bracket of the list around them."""
 
-CUT_SHORT = " The file ends in the middle of this row. To check the other rows, delete it."
+TRUNCATION_HINT = " The file ends in the middle of this row. To check the other rows, delete it."
 
-TOO_DEEP = f"more than {MAX_DEPTH} nested collections."
+TOO_DEEP_MESSAGE = f"more than {MAX_DEPTH} nested collections."
 
 OPTIONAL_FIELDS = {"node": "node", "client": "client", "final": "final", "final?": "final"}
 """Optional keys of a row, each with the field of `Operation` that it fills."""
 
 
 @dataclass
-class Imported:
+class ImportedHistory:
     """An imported history."""
 
     format: str
+    """The name of the detected format, for messages."""
     recording: Recording
     initial: Any = None
     """The value of an unwritten key, if the format defines one."""
     has_times: bool = True
+    """False if the file has no times, so that only the order of rows means something."""
     notes: list[str] = field(default_factory=list)
     """Sentences that tell the user what the import had to assume."""
 
 
-def import_history(path: Path) -> Imported:
+def import_history(path: Path) -> ImportedHistory:
     """Read a history file. Raises BadInput, which lists the invalid lines."""
     text = _read_text(path)
     builder = HistoryBuilder(path, text.split("\n"))
-    first = next((line.strip() for line in builder.lines if line.strip()), "")
+    first_line = next((line.strip() for line in builder.lines if line.strip()), "")
+
     if JSON_START.match(text):
-        return _from_json(builder, text)
-    if first.startswith(EDN_STARTS) and not LOGGED_OPERATION.match(first):
-        return _build("Jepsen's EDN", builder, _edn_rows(builder, text))
-    if LOG_ROW.fullmatch(first) or any(map(LOGGED_OPERATION.match, builder.lines)):
-        return _build("a Jepsen log", builder, _log_rows(builder))
-    if first:
-        what = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
-        raise BadInput([Diagnostic(str(path), 1, 1, "", what, excerpt(first), len(excerpt(first)))])
+        return _import_json(builder, text)
+    # A line of a log may start with a bracket too.
+    if first_line.startswith(EDN_STARTS) and not LOGGED_OPERATION.match(first_line):
+        return _build_history("Jepsen's EDN", builder, _edn_rows(builder, text))
+    if LOG_ROW.fullmatch(first_line) or any(map(LOGGED_OPERATION.match, builder.lines)):
+        return _build_history("a Jepsen log", builder, _log_rows(builder))
+
+    if first_line:
+        message = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
+        raise BadInput([Diagnostic(str(path), 1, 1, "", message, excerpt(first_line), len(excerpt(first_line)))])
     raise BadInput(f"{path}: contains no operation.")
 
 
-def declare(path: Path, operations: list[Operation]) -> RunInfo:
+def imported_run_info(path: Path, operations: list[Operation]) -> RunInfo:
     """Return the `RunInfo` of a history without an experiment. Only its name and end are known."""
     end_ns = max(row.time for row in operations)
     return RunInfo(
@@ -114,62 +125,71 @@ def _read_text(path: Path) -> str:
             magic = file.read(len(GZIP_MAGIC))
         if magic == GZIP_MAGIC:
             with gzip.open(path) as compressed:
-                return compressed.read(MAX_DECOMPRESSED_BYTES).decode("utf-8-sig")
+                data = compressed.read(MAX_DECOMPRESSED_BYTES + 1)
+            if len(data) > MAX_DECOMPRESSED_BYTES:  # Checking only its beginning could give a false pass.
+                raise BadInput(f"{path}: too large to decompress in memory. Unpack it with gunzip first.")
+            return data.decode("utf-8-sig")
         # Windows editors write a byte order mark, and PowerShell redirects output as UTF-16.
         is_utf_16 = magic in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
         return path.read_text(encoding="utf-16" if is_utf_16 else "utf-8-sig")
     except (OSError, EOFError) as error:
         raise cannot_read(path, error) from error
+    except zlib.error as error:
+        raise BadInput(f"{path}: the gzip data is damaged ({error}).") from error
     except UnicodeDecodeError as error:
         line = error.object[: error.start].count(b"\n") + 1
-        raise BadInput([Diagnostic(str(path), line, 1, "", "not a text file in UTF-8.")]) from error
+        raise invalid_file_error(path, "not a text file in UTF-8.", line=line) from error
 
 
-def _build(name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> Imported:
-    """Turn the rows of a file in the format `name` into a recording. Raises BadInput with all errors."""
+def _build_history(format_name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> ImportedHistory:
+    """Turn the rows of a file in the format `format_name` into a recording. Raises BadInput with all errors."""
     rows = list(parsed)
-    if not builder.diagnostics:
+    if not builder.diagnostics:  # A row that could not be parsed is missing, which would cause false errors in others.
         builder.add_rows(rows)
     if builder.diagnostics:
         raise BadInput(sorted(builder.diagnostics, key=lambda diagnostic: diagnostic.line))
     if not builder.operations:
         raise BadInput(f"{builder.path}: contains no operation.")
 
-    info = declare(builder.path, builder.operations)
+    info = imported_run_info(builder.path, builder.operations)
     recording = Recording(info, builder.operations, faults=builder.nemesis.faults)
     is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(builder.operations)
     initial = "" if is_porcupine else None
-    return Imported(name, recording, initial, builder.has_times, builder.notes)
+    return ImportedHistory(format_name, recording, initial=initial, has_times=builder.has_times, notes=builder.notes)
 
 
 def _is_porcupine_store(operations: list[Operation]) -> bool:
     """Return whether the history fits Porcupine's key-value model, in which an unwritten key reads as empty text."""
-    gets = [row.value for row in operations if row.f == "get" and row.type == "ok"]
     if not {row.f for row in operations} <= {"get", "put", "append"}:
         return False
-    return all(isinstance(value, list) and value[1:] != [None] for value in gets)  # Each has a key, and is not null.
+    # A result is [key, value]. If any value is null, this store uses null for an unwritten key, and not empty text.
+    results = [row.value for row in operations if row.f == "get" and row.type == "ok"]
+    return all(isinstance(result, list) and result[1:] != [None] for result in results)
 
 
-def _from_json(builder: HistoryBuilder, text: str) -> Imported:
+# JSON.
+
+
+def _import_json(builder: HistoryBuilder, text: str) -> ImportedHistory:
     """Import JSON objects, with the faults of a faults.jsonl in the same folder."""
-    imported = _build("JSON", builder, _json_rows(builder, text))
-    imported.recording.faults += read_rows(builder.path.with_name("faults.jsonl"), FaultRow)
+    imported = _build_history("JSON", builder, _json_rows(builder, text))
+    imported.recording.faults += read_rows(builder.path.with_name(FAULTS_FILE), FaultRow)
     return imported
 
 
 def _json_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
-    first = next(line.strip() for line in builder.lines if line.strip())
-    is_lines = first.startswith("{") and first.endswith("}")
-    values = _json_lines(builder) if is_lines else _json_values(builder, text)
+    first_line = next(line.strip() for line in builder.lines if line.strip())
+    has_value_per_line = first_line.startswith("{") and first_line.endswith("}")
+    values = _json_lines(builder) if has_value_per_line else _json_values(builder, text)
     for line, entry in values:
         if not isinstance(entry, dict):
             builder.report(line, f"an operation must be a JSON object, not {quote(entry)}.")
             continue
         index = entry.get("index")
-        yield _row(line, entry, index if type(index) is int else None)
+        yield _raw_row(line, entry, index if type(index) is int else None)
 
 
-def _json_lines(builder: HistoryBuilder) -> Iterator[tuple[int, Any]]:
+def _json_lines(builder: HistoryBuilder) -> Iterator[NumberedEntry]:
     """Yield (line, value) of a file with one JSON value per line."""
     decode = msgspec.json.Decoder().decode
     for number, source in enumerate(builder.lines, 1):
@@ -178,15 +198,15 @@ def _json_lines(builder: HistoryBuilder) -> Iterator[tuple[int, Any]]:
         try:
             entry = decode(source)
         except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
-            hint = CUT_SHORT if number == len(builder.lines) else ""
+            hint = TRUNCATION_HINT if number == len(builder.lines) else ""
             builder.report(number, f"invalid row: {error}.{hint}")
             continue
         if _is_too_deep(source, entry):
-            builder.report(number, TOO_DEEP)
+            builder.report(number, TOO_DEEP_MESSAGE)
         yield number, entry
 
 
-def _json_values(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]]:
+def _json_values(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
     """Yield (line, value) for the elements of a JSON list, or for values that span several lines."""
     decode = json.JSONDecoder().raw_decode
     position = _skip_separator(text, 0)
@@ -199,13 +219,13 @@ def _json_values(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]
             entry, position = decode(text, position)
         except (ValueError, RecursionError) as error:
             is_last = "\n" not in text[position:].strip()
-            builder.report(line, f"invalid JSON: {error}.{CUT_SHORT if is_last else ''}")
+            builder.report(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
             return
 
         source = text[start:position]
         if _is_too_deep(source, entry):
-            builder.report(line, TOO_DEEP)
-        elif "\\ud" in source.lower() and not _is_valid_unicode(entry):
+            builder.report(line, TOO_DEEP_MESSAGE)
+        elif "\\ud" in source.lower() and not _is_valid_unicode(entry):  # Each escaped surrogate starts with \ud.
             builder.report(line, "a string contains half a character (a lone surrogate).")
         yield line, entry
         position = _skip_separator(text, position)
@@ -221,16 +241,19 @@ def _skip_separator(text: str, position: int) -> int:
 
 def _is_too_deep(source: str, entry: Any) -> bool:
     """Return whether a value has more nested collections than the checks can follow."""
-    if source.count("[") + source.count("{") <= MAX_DEPTH:
+    if source.count("[") + source.count("{") <= MAX_DEPTH:  # Too few brackets, so there is no need to walk the value.
         return False
-    level = [entry]
+
+    collections = [entry]  # Those at the current depth.
     for _depth in range(MAX_DEPTH):
-        inner = [value.values() if isinstance(value, dict) else value for value in level]
-        level = [value for values in inner for value in values if isinstance(value, list | dict)]
-    return bool(level)
+        children: list[object] = []
+        for collection in collections:
+            children += collection.values() if isinstance(collection, dict) else collection
+        collections = [child for child in children if isinstance(child, list | dict)]
+    return bool(collections)
 
 
-def _is_valid_unicode(entry: Any) -> bool:
+def _is_valid_unicode(entry: object) -> bool:
     try:
         msgspec.json.encode(entry)
     except UnicodeEncodeError:
@@ -238,7 +261,10 @@ def _is_valid_unicode(entry: Any) -> bool:
     return True
 
 
-def _row(line: int, entry: dict[Any, Any], index: int | None) -> RawRow:
+# A row of JSON or EDN, once it is parsed.
+
+
+def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
     """Convert a parsed map. A separate `key` becomes part of the value: [key, value]."""
     has_key = "key" in entry
     value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
@@ -256,15 +282,21 @@ def _row(line: int, entry: dict[Any, Any], index: int | None) -> RawRow:
     )
 
 
-def _optional_fields(entry: dict[Any, Any]) -> dict[str, object]:
-    """Return a row's OPTIONAL_FIELDS under our names. One of another type means something else, and is ignored."""
+def _optional_fields(entry: dict[str, Any]) -> dict[str, object]:
+    """Return a row's OPTIONAL_FIELDS under our names.
+
+    Another tool may use one of these keys for something else. So a value of an unexpected type is ignored.
+    """
     present = {name: entry[key] for key, name in OPTIONAL_FIELDS.items() if key in entry}
     types = {"node": str, "client": str, "final": bool}
     return {name: value for name, value in present.items() if type(value) is types[name]}
 
 
+# Jepsen's logs.
+
+
 def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
-    has_logger = any(LOGGER in line for line in builder.lines)
+    has_logger = any(JEPSEN_LOGGER in line for line in builder.lines)
     for number, line in enumerate(builder.lines, 1):
         if not line.strip() or (has_logger and not LOGGED_OPERATION.match(line)):
             continue  # Jepsen logs more than operations.
@@ -272,13 +304,14 @@ def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
         if match is None:
             builder.report(number, "not a row of a Jepsen log. Expected: PROCESS :TYPE :OPERATION VALUE")
             continue
-        process, kind, f, text = match.groups()
+
         try:
-            value, error = _value_and_error(text or "")
+            value, error = _value_and_error(match["value"] or "")
         except EdnError as invalid:
             builder.report(number, f"the value cannot be read: {invalid}")
             continue
-        yield RawRow(number, int(process) if process.isdecimal() else process, kind, f, value, error=error)
+        process = int(match["process"]) if match["process"].isdecimal() else match["process"]
+        yield RawRow(number, process=process, type=match["type"], f=match["f"], value=value, error=error)
 
 
 def _value_and_error(text: str) -> tuple[object, object]:
@@ -294,22 +327,31 @@ def _value_and_error(text: str) -> tuple[object, object]:
     return value, text.rpartition("\t")[2]  # The error is not one EDN value, so take the last column as it is.
 
 
+# EDN.
+
+
 def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
-    for line, entry in entries_by_line(builder.lines) or _edn_entries(builder, text):
+    # The fast parser needs one value per line. For any other text it returns None, and the full parser takes over.
+    entries = entries_by_line(builder.lines) or _edn_entries(builder, text)
+    for line, entry in entries:
         if not isinstance(entry, dict):
             builder.report(line, f"an operation is a map, and this is {quote(entry)}")
             continue
-        if "type" not in entry:  # Its keys may be in a namespace: {:op/type :ok}.
-            entry = {str(key).rpartition("/")[2]: value for key, value in entry.items()}  # noqa: PLW2901
-        yield _row(line, entry, None)
+        fields = entry if "type" in entry else _without_namespaces(entry)
+        yield _raw_row(line, fields, index=None)
 
 
-def _edn_entries(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]]:
+def _without_namespaces(entry: dict[str, Any]) -> dict[str, Any]:
+    """Turn `{:op/type :ok}` into `{:type :ok}`."""
+    return {key.rpartition("/")[2]: value for key, value in entry.items()}
+
+
+def _edn_entries(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
     """Yield (line, value) for EDN in any layout."""
     line = 1
     start = 0
     try:
-        for position, entry in entries(text):
+        for position, entry in read_entries(text):
             line += text.count("\n", start, position)
             start = position
             yield line, entry

@@ -1,7 +1,7 @@
 """Which nodes considered themselves the leader, and when.
 
-A node leads from its `RunInfo.leader_event` until it steps down or its process ends. These are the nodes' own beliefs,
-so several nodes may lead at once.
+A node leads from the event in which it says so until it steps down or its process ends. Each system has its own name
+for that event (`RunInfo.leader_event`). These are the nodes' own beliefs, so several nodes may lead at once.
 
 A *claim* is the event in which a node says that it leads, or which node it follows. It stands until the node makes
 another one, steps down or ends. An *incarnation* is one process of a node, from its start to its end.
@@ -16,15 +16,14 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
-from chaosctl.history.downtimes import NEVER
 from chaosctl.history.event_index import EventName
 from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.event_types.elections import LeaderClaim, LeaderSeen
 from chaosctl.history.event_types.runner import RunnerEvent
 from chaosctl.history.events import event_rows, node_events
-from chaosctl.history.phases import end_of
+from chaosctl.history.phases import end_of_run_ns
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import Event
+from chaosctl.history.records import END_OF_TIME, EventRow
 from chaosctl.node.messages import RUNNER
 
 
@@ -66,34 +65,34 @@ class LeaderChange(msgspec.Struct, frozen=True):
 @cached_per_recording
 def terms_of(recording: Recording) -> list[LeaderTerm]:
     """Return the terms of all leaders in order of their start; an empty list if the system has no leader."""
-    end_ns = end_of(recording)
+    end_ns = end_of_run_ns(recording)
     terms: list[LeaderTerm] = []
-    current: dict[str, LeaderTerm] = {}
+    open_terms: dict[str, LeaderTerm] = {}
     for before, after in pairwise(leader_changes(recording)):
-        # A claim that is gone ends a term, and a new claim begins one.
+        # A claim that is gone ends a term, and a new claim begins one. A claim that stands is the same object in both.
         for node, claim in before.claims.items():
             if after.claims.get(node) is not claim:
-                current[node].end_ns = after.time_ns
-                current[node].is_over = True
+                open_terms[node].end_ns = after.time_ns
+                open_terms[node].is_over = True
         for node, claim in after.claims.items():
             if before.claims.get(node) is not claim:
-                current[node] = LeaderTerm(node, claim.term, claim.time, end_ns)
-                terms.append(current[node])
+                open_terms[node] = LeaderTerm(node, claim.term, start_ns=claim.time, end_ns=end_ns)
+                terms.append(open_terms[node])
     return terms
 
 
 @cached_per_recording
 def leader_changes(recording: Recording) -> list[LeaderChange]:
     """Return every change of the set of leaders, in order. The first entry has no leader."""
-    return _changes(recording, {recording.info.leader_event: LeaderClaim})
+    return _track_claims(recording, {recording.info.leader_event: LeaderClaim})
 
 
 def view_changes(recording: Recording) -> list[LeaderChange]:
     """Like `leader_changes`, but also with the nodes that follow a leader."""
-    return _changes(recording, {recording.info.leader_event: LeaderClaim, "leader_seen": LeaderSeen})
+    return _track_claims(recording, {recording.info.leader_event: LeaderClaim, "leader_seen": LeaderSeen})
 
 
-def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
+def leader_sets_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
     """Return the successive sets of leaders in a closed interval, each leader with the event that made it one."""
     changes = leader_changes(recording)
     earlier = [change for change in changes if change.time_ns <= start_ns]
@@ -105,7 +104,8 @@ def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[Ma
 def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
     """Return until when a node is known to have led: the end of its term, or when it stopped answering for good.
 
-    chaosctl polls a real server for its role. A server that does not answer may have stepped down long ago.
+    chaosctl polls a real server for its role. It records LEADER_SILENT when a leader stops answering, and
+    LEADER_CONFIRMED when it answers as the leader again. A server that stays silent may have stepped down long ago.
     """
     until_ns = term.end_ns
     for row in node_events(recording, LEADER_SILENT, LEADER_CONFIRMED):
@@ -116,11 +116,11 @@ def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
 
 def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:
     """Return the highest term that includes this time; of equal terms, the one that started last."""
-    active = [term for term in terms if term.start_ns <= time_ns <= term.end_ns]
-    return max(active, key=attrgetter("term", "start_ns"), default=None)
+    active_terms = [term for term in terms if term.start_ns <= time_ns <= term.end_ns]
+    return max(active_terms, key=attrgetter("term", "start_ns"), default=None)
 
 
-def leaders_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[LeaderCount]:
+def leader_counts_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[LeaderCount]:
     """Split an interval at every change of leaders, and count the leaders in each part."""
     edges = {start_ns, end_ns}
     for term in terms:
@@ -132,27 +132,33 @@ def leaders_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list
     return counts
 
 
-def _changes(
+def _track_claims(
     recording: Recording, claim_types: Mapping[str | None, type[LeaderClaim | LeaderSeen]]
 ) -> list[LeaderChange]:
-    """Track each node's last claim. `claim_types` maps the names of the events that count to their types."""
-    changes = [LeaderChange(-NEVER, {})]
-    ended: set[tuple[str, int]] = set()  # The runner may still read output of an incarnation that has ended.
+    """Return the standing claims of all nodes after each change.
 
-    def withdraw(row: Event) -> None:
+    `claim_types` maps the names of the events that count as claims to their types. A system without leaders has None
+    as such a name, which matches no event.
+    """
+    changes = [LeaderChange(time_ns=-END_OF_TIME, claims={})]
+    # The runner may still read a claim from a process that has ended. Such a claim does not count.
+    ended_incarnations: set[tuple[str, int]] = set()
+
+    def withdraw_claim(row: EventRow) -> None:
         claims = dict(changes[-1].claims)
-        if claims.pop(row.node, None):
+        if row.node in claims:
+            del claims[row.node]
             changes.append(LeaderChange(row.time, claims))
 
     names = [EventName(name) for name in (*claim_types, recording.info.stepped_down_event) if name]
     names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
     for row in event_rows(recording, names):
-        if row.role == RUNNER:
-            ended.add((row.node, RunnerEvent.from_row(row).incarnation))
-            withdraw(row)
-        elif row.event in claim_types and (row.node, row.incarnation) not in ended:
+        if row.role == RUNNER:  # The node was killed, or it exited.
+            ended_incarnations.add((row.node, RunnerEvent.from_row(row).incarnation))
+            withdraw_claim(row)
+        elif row.event in claim_types and (row.node, row.incarnation) not in ended_incarnations:
             claim = claim_types[row.event].from_row(row)
             changes.append(LeaderChange(row.time, changes[-1].claims | {row.node: claim}))
         elif row.event == recording.info.stepped_down_event:
-            withdraw(row)
+            withdraw_claim(row)
     return changes

@@ -1,4 +1,14 @@
-"""The metrics of one run, as `metrics.measure_all` returns them and metrics.json stores them."""
+"""The metrics of one run, as `metrics.measure_all` returns them and metrics.json stores them.
+
+A metric has one value for each part of the run that it measured, for example:
+
+    RunMetrics["availability"]     MeasuredMetric(unit="share", better="higher", values=[
+                                       MeasuredValue(0.9, phase="all"),
+                                       MeasuredValue(0.0, phase="faults", side="minority"), ...])
+
+A *phase* is a part of the run's time: "before", "faults" or "after", or "all" of it. A *side* is the "majority" or the
+"minority" of a network partition. `f` is the name of an operation, as in Jepsen.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -7,15 +17,16 @@ from typing import Any, NamedTuple, Self
 import msgspec
 
 
-class RunMetrics(Mapping[str, "Measured"]):
+class RunMetrics(Mapping[str, "MeasuredMetric"]):
     """The metrics of a run by name. Those that the run could not measure are absent.
 
-    >>> metrics = RunMetrics({"availability": Measured(unit="share", values=[MeasuredValue(value=0.5, f="read")])})
+    >>> availability = MeasuredMetric(unit="share", values=[MeasuredValue(value=0.5, f="read")])
+    >>> metrics = RunMetrics({"availability": availability})
     >>> metrics.value("availability", f="read")
     0.5
     """
 
-    def __init__(self, by_name: Mapping[str, "Measured"] | None = None) -> None:
+    def __init__(self, by_name: Mapping[str, "MeasuredMetric"] | None = None) -> None:
         self._by_name = dict(by_name or {})
 
     def value(self, metric: str, **selection: str) -> float:
@@ -40,7 +51,7 @@ class RunMetrics(Mapping[str, "Measured"]):
     ) -> "MeasuredValue | None":
         """Return a metric's value for one phase, side, operation (`f`), node and type, or None if it has none.
 
-        The defaults select the total of the whole run. `operations` has no total: give its outcome as `type`.
+        The defaults select the total of the whole run. The metric `operations` has no total: give an outcome as `type`.
         """
         for value in self.values_of(metric):
             if (value.phase, value.side, value.f, value.node, value.type) == (phase, side, f, node, type):
@@ -60,7 +71,7 @@ class RunMetrics(Mapping[str, "Measured"]):
                     del value["extra"]
         return document
 
-    def __getitem__(self, metric: str) -> "Measured":
+    def __getitem__(self, metric: str) -> "MeasuredMetric":
         return self._by_name[metric]
 
     def __iter__(self) -> Iterator[str]:
@@ -78,8 +89,10 @@ class MeasuredValue(msgspec.Struct):
 
     value: float | None
     samples: int = 0
+    """The number of observations that the value rests on."""
     phase: str = "all"
     side: str = ""
+    """The side of a partition. Here and in `f` (the operation) and `node`, the empty string means all of them."""
     f: str = ""
     node: str = ""
     extra: dict[str, Any] = {}
@@ -95,8 +108,12 @@ class MeasuredValue(msgspec.Struct):
         """Whether the true value may be higher, as when an outage lasted until the run ended."""
         return bool(self.extra.get("at_least"))
 
+    def mark_as_lower_bound(self) -> None:
+        """Record that the true value may be higher."""
+        self.extra["at_least"] = True
 
-class Measured(msgspec.Struct, kw_only=True):
+
+class MeasuredMetric(msgspec.Struct, kw_only=True):
     """One metric in metrics.json."""
 
     unit: str
@@ -117,8 +134,9 @@ class MetricKey(NamedTuple):
     def parse(cls, text: str) -> Self:
         """Return the key that `str` turns into this text."""
         metric, _, selection = text.partition("/")
-        if file := re.match(r"(.*?\.py)/(.*)", text):  # The user's own metric may be in another folder.
-            metric, selection = file.groups()
+        user_metric = re.match(r"(.*?\.py)/(.*)", text)
+        if user_metric:  # A user's metric is named by its file, such as "metrics/lag.py", and so may contain slashes.
+            metric, selection = user_metric.groups()
         phase, *slices = selection.split("/")
         return cls(metric, phase, tuple(slices))
 

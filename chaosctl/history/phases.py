@@ -4,33 +4,37 @@
     phase          before   faults after faults after
     all          |---------- duration -----------|  grace period
 
+Metrics are reported for each phase and side. `duration` is the time in which the experiment injects its faults. In the
+*grace period* after it, all faults have ended and the clients continue, so that the system can recover.
+
 A partition has sides if it splits the nodes into two or more groups. A side with more than half of the nodes is the
 majority, and every other side is a minority.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable
 from itertools import pairwise
 from operator import itemgetter
+from typing import Final, Literal
 
 import msgspec
 
 from chaosctl.history.events import last_event_ns
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import FaultRow
+from chaosctl.history.spans import Span, merge_spans
 
-ALL = "all"
-BEFORE = "before"
-FAULTS = "faults"
-AFTER = "after"
-MAJORITY = "majority"
-MINORITY = "minority"
+PhaseName = Literal["all", "before", "faults", "after"]
+ALL: Final = "all"
+BEFORE: Final = "before"
+FAULTS: Final = "faults"
+AFTER: Final = "after"
 
-Span = tuple[int, int]
-"""Start and end in nanoseconds of the run. The end is not included."""
+SideName = Literal["majority", "minority"]
+MAJORITY: Final = "majority"
+MINORITY: Final = "minority"
 
 
-class Occurrence(msgspec.Struct, frozen=True):
+class FaultPeriod(msgspec.Struct, frozen=True):
     """One application of a fault, until the fault or the run ended."""
 
     row: FaultRow
@@ -47,7 +51,8 @@ class Side(msgspec.Struct, frozen=True):
     end_ns: int
 
     @property
-    def name(self) -> str:
+    def name(self) -> SideName:
+        """What thresholds and reports call this side."""
         return MAJORITY if self.is_majority else MINORITY
 
 
@@ -58,25 +63,26 @@ class Phases(msgspec.Struct, frozen=True):
     """End of the experiment's `duration`."""
     end_ns: int
     """End of the grace period."""
-    occurrences: tuple[Occurrence, ...]
+    faults: tuple[FaultPeriod, ...]
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
     sides: tuple[Side, ...]
     are_nodes_peers: bool
-    """False for an application: a majority of its services means nothing."""
+    """False for an application. Its nodes are different services, so a majority of them means nothing."""
 
     @classmethod
     def of(cls, recording: Recording) -> "Phases":
         """Return the phases of a recording. An incomplete recording ends with its last row."""
-        end_ns = end_of(recording)
-        faults = occurrences(recording, end_ns)
+        end_ns = end_of_run_ns(recording)
+        faults = fault_periods(recording, end_ns)
         partitions = [fault for fault in faults if len(fault.row.groups) > 1]
+        planned_duration_ns = recording.info.load_end_ns or end_ns
         return cls(
-            duration_ns=min(recording.info.load_end_ns or end_ns, end_ns),
+            duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
             end_ns=end_ns,
-            occurrences=tuple(faults),
-            fault_spans=tuple(merged((fault.start_ns, fault.end_ns) for fault in faults)),
-            sides=tuple(_sides(recording.info.nodes, partitions)),
+            faults=tuple(faults),
+            fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
+            sides=tuple(_sides_of(recording.info.nodes, partitions)),
             are_nodes_peers=recording.info.workload != "application",
         )
 
@@ -90,91 +96,95 @@ class Phases(msgspec.Struct, frozen=True):
         """When the last fault ended; None without faults."""
         return self.fault_spans[-1][1] if self.fault_spans else None
 
-    def phase(self, time_ns: int) -> str:
-        """Return before, faults or after. A run without faults is "before" throughout."""
-        started = bisect_right(self.fault_spans, time_ns, key=itemgetter(0))
-        if not started:
+    def phase_at(self, time_ns: int) -> PhaseName:
+        """Return the phase that a time lies in. A run without faults is "before" throughout."""
+        started_count = bisect_right(self.fault_spans, time_ns, key=itemgetter(0))
+        if not started_count:
             return BEFORE
-        _, fault_end_ns = self.fault_spans[started - 1]
+        _, fault_end_ns = self.fault_spans[started_count - 1]
         return FAULTS if time_ns < fault_end_ns else AFTER
 
     def spans(self, phase: str) -> list[Span]:
         """Return the times of a phase in order; none if the run has no such phase."""
-        starts = [*(start_ns for start_ns, _ in self.fault_spans), self.end_ns]
-        spans = {
+        # Each time without faults ends with the start of the next fault, and the last one with the run.
+        calm_ends_ns = [start_ns for start_ns, _ in self.fault_spans] + [self.end_ns]
+        fault_ends_ns = [end_ns for _, end_ns in self.fault_spans]
+        spans_by_phase = {
             ALL: [(0, self.duration_ns)],
-            BEFORE: [(0, starts[0])],
+            BEFORE: [(0, calm_ends_ns[0])],
             FAULTS: list(self.fault_spans),
-            AFTER: [(end_ns, next_ns) for (_, end_ns), next_ns in zip(self.fault_spans, starts[1:], strict=True)],
+            AFTER: list(zip(fault_ends_ns, calm_ends_ns[1:], strict=True)),
         }
-        return [(start_ns, end_ns) for start_ns, end_ns in spans[phase] if start_ns < end_ns]
+        return [(start_ns, end_ns) for start_ns, end_ns in spans_by_phase[phase] if start_ns < end_ns]
 
     @property
     def named_sides(self) -> tuple[str, ...]:
-        """Majority and minority if the run had both. Otherwise no side differs from the whole."""
+        """The sides that get metrics of their own: both majority and minority, or none.
+
+        If every side is a minority, as in a split of 2 and 2, the minority's metrics would cover all nodes anyway.
+        """
         has_both = {side.name for side in self.sides} == {MAJORITY, MINORITY}
         return (MAJORITY, MINORITY) if has_both and self.are_nodes_peers else ()
 
-    def side(self, node: str, time_ns: int) -> str | None:
-        """Return majority or minority, or None if no partition had sides at that time."""
+    def side_at(self, node: str, time_ns: int) -> SideName | None:
+        """Return the side of a node, or None if no partition had sides at that time."""
         for side in self.sides:
             if side.start_ns <= time_ns < side.end_ns and node in side.nodes:
                 return side.name
         return None
 
 
-def occurrences(recording: Recording, end_ns: int) -> list[Occurrence]:
+def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
     """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
-    ended = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
-    applied = [row for row in recording.faults if row.phase == "applied"]
-    return [Occurrence(row, row.time, max(row.time, ended.get(row.occurrence, end_ns))) for row in applied]
+    healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
+    periods = []
+    for row in recording.faults:
+        if row.phase == "applied":
+            until_ns = healed_ns.get(row.occurrence, end_ns)
+            periods.append(FaultPeriod(row, start_ns=row.time, end_ns=max(row.time, until_ns)))
+    return periods
 
 
-def end_of(recording: Recording) -> int:
+def end_of_run_ns(recording: Recording) -> int:
     """Return when the grace period ended (ns), or the time of the last row if the recording is incomplete."""
     planned_ns = recording.info.end_ns
     if recording.complete and planned_ns > 0:
         return planned_ns
-    files = (recording.operations, recording.faults)
-    last_ns = max([last_event_ns(recording), *(rows[-1].time for rows in files if rows)])
+
+    last_ns = last_event_ns(recording)
+    for rows in (recording.operations, recording.faults):
+        if rows:
+            last_ns = max(last_ns, rows[-1].time)
     return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
 
 
-def merged(spans: Iterable[Span]) -> list[Span]:
-    """Return the spans in order, with those that overlap or touch joined."""
-    joined: list[Span] = []
-    for start_ns, end_ns in sorted(spans):
-        if joined:
-            last_start_ns, last_end_ns = joined[-1]
-            if start_ns <= last_end_ns:
-                joined[-1] = (last_start_ns, max(last_end_ns, end_ns))
-                continue
-        joined.append((start_ns, end_ns))
-    return joined
+def _sides_of(nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Side]:
+    """Return the sides in order of time.
 
-
-def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
-    """Return the sides in order. Where partitions overlap, a side is a group that none of them splits."""
+    While several partitions are active, a side is a group that none of them splits. For example, `a b | c d` and
+    `a | b c d` together give the sides `a`, `b` and `c d`.
+    """
     edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
-    spans: dict[frozenset[str], list[Span]] = {}
+    spans_by_group: dict[frozenset[str], list[Span]] = {}
     for start_ns, end_ns in pairwise(edges):
-        active = [fault.row.groups for fault in partitions if fault.start_ns <= start_ns and end_ns <= fault.end_ns]
-        if not active:
+        active_partitions = [fault for fault in partitions if fault.start_ns <= start_ns and end_ns <= fault.end_ns]
+        if not active_partitions:
             continue
         for node in nodes:
-            spans.setdefault(_reachable(node, nodes, active), []).append((start_ns, end_ns))
+            group = _reachable_nodes(node, nodes, active_partitions)
+            spans_by_group.setdefault(group, []).append((start_ns, end_ns))
 
     sides = []
-    for group, group_spans in spans.items():
+    for group, group_spans in spans_by_group.items():
         is_majority = 2 * len(group) > len(nodes)
-        sides += [Side(group, is_majority, start_ns, end_ns) for start_ns, end_ns in merged(group_spans)]
+        sides += [Side(group, is_majority, start_ns, end_ns) for start_ns, end_ns in merge_spans(group_spans)]
     return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
 
 
-def _reachable(node: str, nodes: tuple[str, ...], partitions: list[list[list[str]]]) -> frozenset[str]:
+def _reachable_nodes(node: str, nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> frozenset[str]:
     """Return the nodes that are in one group with this one in every partition."""
-    reached = frozenset(nodes)
-    for groups in partitions:
-        own_group = next((group for group in groups if node in group), [node])
-        reached = reached.intersection(own_group)
-    return reached
+    reachable = frozenset(nodes)
+    for partition in partitions:
+        own_group = next((group for group in partition.row.groups if node in group), [node])
+        reachable = reachable.intersection(own_group)
+    return reachable

@@ -1,5 +1,7 @@
 """Records the rows of a run, to the files of its folder or to memory.
 
+There are four logs: the clients' operations, the nodes' events, the faults, and optionally all network messages.
+
 Files are written through bounded buffers, so memory does not grow with the length of a run. Faults are not buffered:
 each is in faults.jsonl before it is applied.
 """
@@ -11,27 +13,33 @@ from typing import TypeVar
 
 import msgspec
 
-from chaosctl.errors import cannot_write
-from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, read_recording
-from chaosctl.history.log_files import stored_form
+from chaosctl.error_messages import cannot_write
+from chaosctl.history.folder import EVENTS_FILE, FAULTS_FILE, HISTORY_FILE, MESSAGES_FILE
+from chaosctl.history.log_files import bytes_to_append
 from chaosctl.history.recording import Recording, RunInfo
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.history.seen_events import SeenEvents
+from chaosctl.history.stored_run import read_recording
 
 Row = TypeVar("Row")
 
-MAX_BUFFER_BYTES = 1 << 17
-"""A file's buffer is flushed when it reaches this size. The runner stands still while it is compressed."""
+MAX_BUFFER_BYTES = 128 * 1024
+"""A file's buffer is flushed when it reaches this size. It is small because compressing it blocks the whole run."""
 
 ROWS_PER_BATCH = 32
 """Encoding rows in batches is about four times as fast as one by one."""
 
 
+OPEN_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0)  # Only Windows has O_BINARY.
+
+
 class Recorder:
     """Collects the rows of one run. Rows are encoded later, so callers must not change them.
 
-    `message(row)` records a row of the message log if `messages_wanted`. It is a bound `append`, because it is called
-    several times per message. Methods that write raise RunError if that fails.
+    `message(row)` records a row of the message log if `messages_wanted`. It is called several times per message, so it
+    is an attribute that holds the log's own `append`. A method would cost one more call for each row.
+
+    Methods that write raise RunError if that fails.
     """
 
     def __init__(self, folder: Path | None, *, messages_wanted: bool) -> None:
@@ -39,14 +47,15 @@ class Recorder:
         self._folder = folder
         self._seen_events = SeenEvents()
         self._files: list[RowsFile] = []
-        self._operations: list[Operation] | RowsFile = self._open(HISTORY)
-        self._events: list[Event] | RowsFile = self._open(EVENTS)
-        self._faults: list[FaultRow] | RowsFile = self._open(FAULTS)
-        self._messages: list[MessageRow] | RowsFile = self._open(MESSAGES) if messages_wanted else []
+        self._operations: list[Operation] | RowsFile = self._open(HISTORY_FILE)
+        self._events: list[EventRow] | RowsFile = self._open(EVENTS_FILE)
+        self._faults: list[FaultRow] | RowsFile = self._open(FAULTS_FILE)
+        self._messages: list[MessageRow] | RowsFile = self._open(MESSAGES_FILE) if messages_wanted else []
         self.message: Callable[[MessageRow], None] = self._messages.append if messages_wanted else _ignore
 
     @classmethod
     def to_folder(cls, path: Path, *, messages_wanted: bool = True) -> "Recorder":
+        """Return a recorder that writes the logs of the run folder `path`."""
         return cls(path, messages_wanted=messages_wanted)
 
     @classmethod
@@ -58,10 +67,13 @@ class Recorder:
         """Record an invocation or a completion."""
         self._operations.append(row)
 
-    def event(self, row: Event) -> None:
-        """Record an event, unless its id was seen before."""
-        if not row.id or self._seen_events.is_new(row.id):
-            self._events.append(row)
+    def event(self, row: EventRow) -> None:
+        """Record an event, unless its id was seen before. A node may send an event again after a restart."""
+        if row.id:
+            is_first_copy = self._seen_events.mark_seen(row.id)
+            if not is_first_copy:
+                return
+        self._events.append(row)
 
     def fault(self, row: FaultRow) -> None:
         """Record a fault, and flush it to its file."""
@@ -85,12 +97,12 @@ class Recorder:
     def recording(self, info: RunInfo) -> Recording:
         """Return the rows so far, read back from the folder if there is one."""
         if self._folder is None:
-            messages = _in_memory(self._messages).copy()
+            messages = _as_list(self._messages).copy()
             return Recording(
                 info,
-                operations=_in_memory(self._operations),
-                events=_in_memory(self._events),
-                faults=_in_memory(self._faults),
+                operations=_as_list(self._operations),
+                events=_as_list(self._events),
+                faults=_as_list(self._faults),
                 messages=lambda: iter(messages),
             )
         self.flush()
@@ -114,11 +126,11 @@ class RowsFile:
         self._buffer = bytearray()
         self._encode_lines = msgspec.json.Encoder().encode_lines
         try:
-            self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0), 0o644)
+            self._descriptor = os.open(path, OPEN_FLAGS, 0o644)
         except OSError as error:
             raise cannot_write(path, error) from error
         self._is_open = True
-        self._write(b"")  # An empty file is not valid gzip.
+        self._write(b"")  # An empty file is not valid gzip. For a .gz file, this writes a member without content.
 
     def append(self, row: object) -> None:
         self._rows.append(row)
@@ -139,18 +151,18 @@ class RowsFile:
         """Close the file without flushing."""
         if self._is_open:
             self._is_open = False
-            os.close(self._file)
+            os.close(self._descriptor)
 
     def _encode(self) -> None:
         self._buffer += self._encode_lines(self._rows)
         self._rows.clear()
 
     def _write(self, lines: bytes) -> None:
-        rest = memoryview(stored_form(self._path, lines))
+        remaining = memoryview(bytes_to_append(self._path, lines))
         try:
-            while rest:  # On a full disk, the first write is short and only the next one fails.
-                written = os.write(self._file, rest)
-                rest = rest[written:]
+            while remaining:  # On a full disk, the first write is short and only the next one fails.
+                written = os.write(self._descriptor, remaining)
+                remaining = remaining[written:]
         except OSError as error:
             self.close()
             raise cannot_write(self._path, error) from error
@@ -160,6 +172,6 @@ def _ignore(_row: MessageRow) -> None:
     """Drop a row of the message log."""
 
 
-def _in_memory(rows: list[Row] | RowsFile) -> list[Row]:
+def _as_list(rows: list[Row] | RowsFile) -> list[Row]:
     assert isinstance(rows, list), "a recorder without a folder has no files"
     return rows

@@ -1,4 +1,15 @@
-"""`Recording`, the input of every check and metric: the rows of a run, and facts about its experiment."""
+"""`Recording`, the input of every check and metric: the rows of a run, and facts about its experiment.
+
+A check sees nothing else, so it gives the same result during a run, for a stored run and for an imported history.
+Facts that several checks derive from a recording are computed once, with `cached_per_recording`.
+
+    0                        load_end_ns                           end_ns
+    |------- duration -------|----------- grace period ------------|  settle, then final reads
+     clients and faults       clients only: the system recovers
+
+The system under test is one of the built-in protocols (a *pattern*), or the user's own: a node program, a *service*
+such as a database, or an *application* that consists of several services.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
@@ -7,7 +18,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
 
 T = TypeVar("T")
 
@@ -24,6 +35,7 @@ class RunInfo(msgspec.Struct, frozen=True):
     options: dict[str, Any]
     """The options of the pattern."""
     workload: str
+    """Name of the workload; empty for an imported history."""
     workload_options: dict[str, Any]
     quorum: int | None
     """Number of members that a decision needs; None if the system has no quorums."""
@@ -62,7 +74,7 @@ class RunInfo(msgspec.Struct, frozen=True):
     is_simulated: bool = False
     """Whether the run was simulated, so that a busy machine cannot have delayed it."""
     settle_needed_ns: int = 0
-    """Time that the last write may need to reach all replicas; 0 if unknown."""
+    """How long the clients must be silent (`settle`) for the last write to reach all replicas; 0 if unknown."""
     recovery: float = 0.0
     """Seconds that the system may need to serve again after the last fault; 0 if unknown."""
     extra_recovery_s: float = 0.0
@@ -78,7 +90,7 @@ class RunInfo(msgspec.Struct, frozen=True):
     is_stepwise: bool = False
     """Whether the faults ran one at a time, each followed by a wait for recovery."""
     promises: tuple[str, ...] = ()
-    """The weaker promises of `expect.promise`."""
+    """The guarantees that `expect.promise` names, for a system that does not promise linearizability."""
 
     def int_option(self, name: str) -> int | None:
         """Return a whole-number option of the pattern or else of the workload; None if neither has it."""
@@ -90,7 +102,7 @@ class RunInfo(msgspec.Struct, frozen=True):
         return self.initial_by_key.get(str(key), self.initial)
 
     @property
-    def electors(self) -> int | None:
+    def votes_needed(self) -> int | None:
         """Number of votes that an election needs; None if the system has no quorums."""
         return self.quorum if self.election_quorum is None else self.election_quorum
 
@@ -101,7 +113,7 @@ class Recording:
 
     info: RunInfo
     operations: list[Operation] = field(default_factory=list)
-    events: Iterable[Event] = field(default_factory=list)
+    events: Iterable[EventRow] = field(default_factory=list)
     """Each iteration may read the whole file. `history.events` finds events by name."""
     faults: list[FaultRow] = field(default_factory=list)
     messages: Callable[[], Iterator[MessageRow]] = lambda: iter(())

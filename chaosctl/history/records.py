@@ -1,26 +1,55 @@
 """The row types of a run's JSONL files, and functions that read them one row at a time.
 
-Times are nanoseconds since time 0, the moment when every node had answered `init` or timed out.
+    history.jsonl       Operation    what clients asked, and what they were told
+    events.jsonl.gz     EventRow     what happened inside the nodes, and to their processes
+    messages.jsonl.gz   MessageRow   every message on the network
+    faults.jsonl        FaultRow     when each fault started and ended
+
+The *runner* conducts a run and writes these files. It greets each node with the message `init`. Times are nanoseconds
+since time 0, the moment when every node had answered that or timed out.
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from sys import intern
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 import msgspec
 
 from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.history.log_files import read_lines
-from chaosctl.node.messages import INDEFINITE, OUTAGES, ErrorCode, error_name
+from chaosctl.node.messages import INDEFINITE_ERRORS, OUTAGE_ERRORS, ErrorCode, error_name
 from chaosctl.text import shorten
 
-ORDINARY_REFUSALS = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE | OUTAGES)
+END_OF_TIME = 2**62
+"""Stands for the time, or the index in the history, of something that did not happen. It sorts after all real ones."""
+
+BEFORE_FIRST_ROW = -1
+"""An index before all rows of the history. The initial value of a key counts as written there."""
+
+ORDINARY_REFUSALS = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE_ERRORS | OUTAGE_ERRORS)
 """Errors with which a healthy system refuses an operation too, such as `abort`: they are no sign of an outage."""
 
 NOT_SENT = "not-sent"
 """The error of an operation that was due, but that no client sent."""
+
+MAX_QUOTED_CHARS = 100
+"""How much of an invalid row an error message shows."""
+
+Outcome = Literal["ok", "fail", "info"]
+"""How an operation ended, in Jepsen's words: it took effect, it had no effect, or the client cannot know."""
+
+MessageStatus = Literal["sent", "delivered", "dropped"]
+
+FaultPhase = Literal["armed", "applied", "healed", "never"]
+"""The state of a fault.
+
+- `armed`: it waits for its trigger, such as a node that reaches a named point in its code.
+- `applied`: it has started.
+- `healed`: it has ended.
+- `never`: it did not start at all.
+"""
 
 Row = TypeVar("Row")
 
@@ -29,11 +58,11 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """A row of history.jsonl: the invocation or completion of an operation, as in Jepsen."""
 
     index: int
+    """The row's position in the history. Unlike times, indexes are never equal."""
     time: int
     process: int
-    """A sequential client. After an indeterminate operation, the client continues as a new process."""
-    type: str
-    """One of invoke, ok, fail (had no effect) and info (indeterminate)."""
+    """A sequential client. After an `info` outcome it gets a new number, as that operation may still be running."""
+    type: Literal["invoke", Outcome]
     f: str
     """The operation's name."""
     value: Any = None
@@ -44,15 +73,18 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     client: str = ""
     """The client's address on the network."""
     final: bool = False
-    """Whether this is a final read."""
+    """Whether this is a final read: one that reads the remaining state after the workload has stopped."""
     waited: int = 0
     """In an invocation, nanoseconds between when it was due and when it was sent."""
     overhead: int = 0
-    """In the answer of a service, nanoseconds spent in chaosctl's timer, pipes and adapter. Only latency omits them."""
+    """In the answer of a real service, nanoseconds that chaosctl itself added. Latency excludes them; `time` does not.
+
+    They were spent in timers, in pipes, and in the *adapter*, the process that passes operations to the service.
+    """
     refused: bool = False
     """Whether it failed by a rule of the application, such as a lack of funds."""
     probe: bool = False
-    """Whether it was sent in addition to the workload. Probes do not count for availability or latency."""
+    """Whether it was sent in addition to the workload, as a retry is. It does not count for availability or latency."""
 
     @property
     def is_answer(self) -> bool:
@@ -60,7 +92,7 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
         return self.type == "ok" or self.refused
 
 
-class Event(msgspec.Struct, kw_only=True, omit_defaults=True):
+class EventRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     """A row of events.jsonl.gz: an event that a node emitted, or that the runner observed, such as a node's exit."""
 
     time: int
@@ -75,18 +107,21 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True):
     fields: dict[str, Any] = {}
 
 
-class Unserved(msgspec.Struct, frozen=True):
-    """In the event `not_recovered`: a kind of operation that a node still did not serve, with the last error."""
+class UnservedOperation(msgspec.Struct, frozen=True):
+    """A kind of operation that a node still did not serve after a fault. The event `not_recovered` lists these."""
 
     node: str
     kind: str
     error: str
+    """The error of the last attempt."""
     is_final: bool = False
+    """Whether the operation is a final read."""
     is_required: bool = False
     """Whether the run shows that a healthy system serves it."""
 
 
-class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  # Millions of them, and none in a cycle.
+# `gc=False` spares the garbage collector millions of rows. That is safe because no row is part of a reference cycle.
+class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """A row of messages.jsonl.gz: the message `id` was sent, delivered or dropped.
 
     Only `sent` rows have the fields from `process` to `body`. A duplicated message has several `delivered` rows.
@@ -94,8 +129,7 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  #
 
     time: int
     id: int
-    status: str
-    """One of sent, delivered and dropped."""
+    status: MessageStatus
     process: str = ""
     """The process that wrote the message, whatever it put into `src`."""
     src: str = ""
@@ -104,11 +138,14 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  #
     msg_id: int | None = None
     in_reply_to: int | None = None
     ids: tuple[str, ...] = ()
-    """Only an application has this and the next four fields. See `network.labelled.LabelledMessage`."""
+    """The request IDs in the message. This field and the next four are set only in runs of a user's application."""
     connection: int = 0
+    """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0
+    """The number of its exchange on that connection: one transaction, or one request with its answer."""
     is_answer: bool = False
     commits: bool = False
+    """Whether it asks for a lasting change, as COMMIT does, or confirms one."""
     body: msgspec.Raw = msgspec.Raw(b"")
     why: str = ""
     """Why it was dropped, such as loss, cut, dest-dead or inbox-full."""
@@ -124,8 +161,7 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     """Numbers all applications of faults in the run, from 0. An applied row and its healed row share it."""
     name: str
     kind: str
-    phase: str
-    """One of armed, applied, healed and never. `why` explains a fault that never started."""
+    phase: FaultPhase
     targets: list[str] = []
     """The nodes that the fault chose."""
     groups: list[list[str]] = []
@@ -135,6 +171,7 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     touched: int = 0
     """In a healed row, the number of messages or nodes that the fault affected."""
     why: str = ""
+    """Why the fault never started."""
     details: dict[str, Any] = {}
 
     @property
@@ -148,37 +185,38 @@ class StoredRows(Generic[Row]):
     """The rows of a file that may not fit in memory. Each iteration reads it again, as `read_rows` does."""
 
     path: Path
-    kind: type[Row]
+    row_type: type[Row]
 
     def __iter__(self) -> Iterator[Row]:
-        return read_rows(self.path, self.kind)
+        return read_rows(self.path, self.row_type)
 
 
-def read_rows(path: Path, kind: type[Row]) -> Iterator[Row]:
+def read_rows(path: Path, row_type: type[Row]) -> Iterator[Row]:
     """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
 
     A truncated last line is skipped. Use `is_torn` to detect it.
     """
-    decode = msgspec.json.Decoder(kind).decode
+    decode = msgspec.json.Decoder(row_type).decode
     for number, line in enumerate(read_lines(path), 1):
         try:
             row = decode(line)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             if not line.endswith(b"\n"):
                 return
-            raise BadInput([_not_a_row(path, number, line, error)]) from error
+            raise BadInput([_invalid_row_diagnostic(path, number, line, error)]) from error
         yield row
 
 
 def read_operations(path: Path) -> Iterator[Operation]:
-    """Like `read_rows`, but the rows share their names, which would otherwise take almost half of their memory."""
+    """Like `read_rows`, but equal names become one string. Separate copies would take almost half of the memory."""
     for row in read_rows(path, Operation):
-        row.type, row.f = intern(row.type), intern(row.f)
-        row.node, row.client = intern(row.node), intern(row.client)
+        row.f = intern(row.f)
+        row.node = intern(row.node)
+        row.client = intern(row.client)
         yield row
 
 
-def _not_a_row(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:
+def _invalid_row_diagnostic(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:
     source = line.decode("utf-8", "replace").strip()
-    shown = shorten(source, 100)
-    return Diagnostic(str(path), number, 1, "", f"invalid row of {path.name}: {error}", shown, len(shown))
+    excerpt = shorten(source, MAX_QUOTED_CHARS)
+    return Diagnostic(str(path), number, 1, "", f"invalid row of {path.name}: {error}", excerpt, len(excerpt))

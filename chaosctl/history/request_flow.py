@@ -1,8 +1,14 @@
 """The path of one request through an application: its messages, and the faults that it met.
 
-A message belongs to a request if any message of its exchange carries the request's ID. An exchange is a command with
-its answer, a whole transaction, or a delivery with its acknowledgement. Work that refers to the request only by another
-key, such as the number of a row, is found only where the fault of its trial hit it.
+An application consists of several services, such as an API, a database and a worker. Reports draw the path between
+them as a sequence diagram.
+
+An *exchange* is a command with its answer, a whole transaction, or a delivery with its acknowledgement. If any message
+of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
+brings in its BEGIN and COMMIT.
+
+Some work refers to the request only by another key, such as the number of a row, and is usually not found. The
+exception is a *trial*, a single request with a fault aimed at one of its messages. That message is always included.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,13 +17,12 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.errors import BadInput
-from chaosctl.history.downtimes import NEVER
 from chaosctl.history.effects import attempts_of
 from chaosctl.history.events import events_of
-from chaosctl.history.folder import StoredRun
-from chaosctl.history.phases import Occurrence, Phases
+from chaosctl.history.phases import FaultPeriod, Phases
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import FaultRow, MessageRow
+from chaosctl.history.records import END_OF_TIME, FaultRow, MessageRow
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.history.trials import TrialEnded
 
 CLIENT = "client"
@@ -30,18 +35,20 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     sender: str
     receiver: str
     label: str
+    """What the message is in its protocol, such as "COMMIT"."""
     is_answer: bool
     commits: bool
+    """Whether it asks for a lasting change, or confirms one."""
     is_lost: bool
     fault: FaultRow | None
     """The fault that lost or delayed it."""
     is_repeated: bool
-    """Whether it follows a fault, and an earlier exchange had the same message."""
+    """Whether it looks like a retry: it follows a fault, and an earlier exchange had the same message."""
     is_routine: bool
     """Whether it tells a reader nothing: a BEGIN or a plain confirmation that arrived."""
 
 
-Step = Hop | Occurrence
+Step = Hop | FaultPeriod
 """A fault is a step of its own if it hit none of the messages."""
 
 
@@ -50,22 +57,23 @@ class RequestFlow(NamedTuple):
 
     id: str
     steps: list[Step]
-    faults: list[Occurrence]
+    faults: list[FaultPeriod]
     """All faults in the steps."""
 
 
 def request_flow(recording: Recording, request_id: str) -> RequestFlow:
-    """Return the flow of the request with this `{id}`, or with this ID in its answer.
+    """Return the flow of a request, given the ID that its client chose or the ID in its answer.
 
     It has no steps if no message carried the ID. Raises BadInput if the message log is damaged.
     """
-    messages = _messages(recording, _all_ids(recording, request_id))
+    messages = _messages_with_ids(recording, _aliases_of(recording, request_id))
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
-    faults = _faults_met(Phases.of(recording).occurrences, messages)
-    hops = list(_hops(recording, messages, faults))
-    marked = {hop.fault.occurrence for hop in hops if hop.fault}
-    steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in marked)]
+
+    faults = _faults_of_request(Phases.of(recording).faults, messages)
+    hops = list(_hops_of(recording, messages, faults))
+    shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
+    steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in shown_on_hops)]
     return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
 
 
@@ -74,12 +82,14 @@ def failed_request(run: StoredRun) -> RequestFlow | None:
     check = run.verdict.checks.get("effects") if run.verdict else None
     if check is None:
         return None
+
     keys = {attempt.row.index: attempt.key for attempt in attempts_of(run.recording)}
-    named = [keys[index] for evidence in check.evidence for index in evidence.operations if index in keys]
-    if not named:
+    cited_keys = [keys[index] for evidence in check.evidence for index in evidence.operations if index in keys]
+    if not cited_keys:
         return None
+
     try:
-        flow = request_flow(run.recording, str(named[0]))
+        flow = request_flow(run.recording, str(cited_keys[0]))
     except BadInput:  # A damaged log must not hide the verdict.
         return None
     return flow if flow.steps else None
@@ -92,6 +102,7 @@ class _Message(msgspec.Struct):
     brings_id: bool
     """Whether it is the first of its exchange that has the ID."""
     faults: set[int] = set()
+    """The occurrences of the faults that affected it."""
     is_lost: bool = False
 
 
@@ -99,13 +110,13 @@ _Exchange = tuple[int, int]
 """A connection, and the number of an exchange on it."""
 
 
-def _exchange(sent: MessageRow) -> _Exchange:
+def _exchange_of(sent: MessageRow) -> _Exchange:
     """Identify an exchange within the run. Clients have no connection: each of their messages stands alone."""
     number = sent.exchange if sent.connection else sent.id
     return sent.connection, number
 
 
-def _all_ids(recording: Recording, request_id: str) -> set[str]:
+def _aliases_of(recording: Recording, request_id: str) -> set[str]:
     """Return the ID that the client chose, and those in the answers to it."""
     acknowledged = [attempt for attempt in attempts_of(recording) if attempt.row.type == "ok"]
     key = next((attempt.key for attempt in acknowledged if attempt.row.value == request_id), request_id)
@@ -113,63 +124,75 @@ def _all_ids(recording: Recording, request_id: str) -> set[str]:
     return {str(key), *answered_ids}
 
 
-def _messages(recording: Recording, ids: set[str]) -> list[_Message]:
+def _messages_with_ids(recording: Recording, ids: set[str]) -> list[_Message]:
     """Return the messages of all exchanges that carry one of the IDs.
 
     This reads the log twice, because the ID may appear late in a transaction.
     """
     first_with_id: dict[_Exchange, MessageRow] = {}
-    aimed_at = _hit_in_trial(recording, ids)
+    hit_message_id = _message_hit_in_trial(recording, ids)
     for row in recording.messages():
-        if ids.intersection(row.ids) or (row.id == aimed_at and row.status == "sent"):
-            first_with_id.setdefault(_exchange(row), row)
+        if ids.intersection(row.ids) or (row.id == hit_message_id and row.status == "sent"):
+            first_with_id.setdefault(_exchange_of(row), row)
 
-    # A worker's blocking read may be far older than the request that it returns.
+    # An exchange may begin long before the request, as when a worker waits on an empty queue. So leave out all
+    # messages from before the ID first appeared.
     start_ns = min((row.time for row in first_with_id.values()), default=0)
     messages: dict[int, _Message] = {}
     for row in recording.messages():
-        if row.status == "sent" and row.time >= start_ns and _exchange(row) in first_with_id:
-            first = first_with_id[_exchange(row)]
-            messages[row.id] = _Message(row, brings_id=row.id == first.id)
-        if message := messages.get(row.id):
+        if row.status == "sent" and row.time >= start_ns and _exchange_of(row) in first_with_id:
+            brings_id = row.id == first_with_id[_exchange_of(row)].id
+            messages[row.id] = _Message(row, brings_id)
+        message = messages.get(row.id)
+        if message is not None:
             message.faults.update(row.faults)
             message.is_lost |= row.status == "dropped"
     return list(messages.values())
 
 
-def _hit_in_trial(recording: Recording, ids: set[str]) -> int | None:
+def _message_hit_in_trial(recording: Recording, ids: set[str]) -> int | None:
     """Return the number of the first message that the fault of this request's trial hit, if it had a trial."""
     trials = [event.trial for event in events_of(recording, TrialEnded)]
     if not any(trial.key in ids and not trial.missed for trial in trials):
         return None
-    sent_ns = min((attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in ids), default=NEVER)
-    # Trials do not overlap, so the next fault is its own.
-    fault = next((fault.row for fault in Phases.of(recording).occurrences if fault.start_ns >= sent_ns), None)
+
+    sent_ns = min((attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in ids), default=END_OF_TIME)
+    # Trials do not overlap, so the first fault after the request was sent belongs to this trial.
+    fault = next((fault.row for fault in Phases.of(recording).faults if fault.start_ns >= sent_ns), None)
     if fault is None:
         return None
     return next((row.id for row in recording.messages() if fault.occurrence in row.faults), None)
 
 
-def _faults_met(faults: Sequence[Occurrence], messages: Sequence[_Message]) -> list[Occurrence]:
-    """Return the faults during the request. Without any, return the next crash of a node that it had reached."""
+def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Message]) -> list[FaultPeriod]:
+    """Return the faults during the request. Without any, return the next crash of a node that it had reached.
+
+    Such a crash may have erased work that the node had accepted, but not yet done or saved.
+    """
     start_ns = messages[0].sent.time
     end_ns = messages[-1].sent.time
-    hits = {number for message in messages for number in message.faults}
-    reached = {message.sent.dest for message in messages}
-    not_over = [fault for fault in faults if fault.end_ns >= start_ns]
-    during = [fault for fault in not_over if fault.start_ns <= end_ns or fault.row.occurrence in hits]
-    crashes = [fault for fault in not_over if fault.row.kind == "crash" and reached.intersection(fault.row.targets)]
-    return during or crashes[:1]
+    hitting_faults = {number for message in messages for number in message.faults}
+    candidates = [fault for fault in faults if fault.end_ns >= start_ns]
+    concurrent = [fault for fault in candidates if fault.start_ns <= end_ns or fault.row.occurrence in hitting_faults]
+    if concurrent:
+        return concurrent
+
+    reached_nodes = {message.sent.dest for message in messages}
+    crashes = [
+        fault for fault in candidates if fault.row.kind == "crash" and reached_nodes.intersection(fault.row.targets)
+    ]
+    return crashes[:1]
 
 
-def _hops(recording: Recording, messages: Iterable[_Message], faults: Sequence[Occurrence]) -> Iterator[Hop]:
+def _hops_of(recording: Recording, messages: Iterable[_Message], faults: Sequence[FaultPeriod]) -> Iterator[Hop]:
+    """Yield a hop for each message."""
     services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
-    first_exchanges: dict[tuple[str, str, str], _Exchange] = {}
+    first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By sender, receiver and type of message.
     for message in messages:
         sent = message.sent
         sender = services.get(sent.process, CLIENT)
         receiver = services.get(sent.dest, CLIENT)
-        first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange(sent))
+        first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
         yield Hop(
             start_ns=sent.time,
@@ -180,12 +203,13 @@ def _hops(recording: Recording, messages: Iterable[_Message], faults: Sequence[O
             commits=sent.commits,
             is_lost=message.is_lost,
             fault=next((fault.row for fault in faults if fault.row.occurrence in message.faults), None),
-            is_repeated=first_exchange != _exchange(sent) and follows_fault,
+            is_repeated=first_exchange != _exchange_of(sent) and follows_fault,
             is_routine=_is_routine(message),
         )
 
 
 def _is_routine(message: _Message) -> bool:
+    """Return whether a message is a BEGIN or a plain confirmation that neither met a fault nor brought the ID."""
     if message.faults or message.is_lost or message.brings_id:
         return False
     return message.sent.type.startswith(("BEGIN", "answer to "))  # Errors and empty answers have other labels.

@@ -1,6 +1,9 @@
 """The JSON documents of `sweep`, `explore`, `compare` and `shrink`.
 
-`search/` builds them and `reports/` renders them, so text, HTML and `--json` always agree. Times are in seconds.
+These commands run an experiment many times. Each run has a *seed*, which fixes its random choices, and a *verdict*:
+pass, fail or unknown. A *worker* is a process that does some of the runs.
+
+`search/` builds the documents and `reports/` renders them, so text, HTML and `--json` agree. Times are in seconds.
 
 These fields mean the same in every document:
 
@@ -31,6 +34,13 @@ class FailureGroup(SeedGroup):
     run: str
 
 
+class RareEventCount(TypedDict):
+    """How many seeds had a rare event, and how often the median seed had it."""
+
+    seeds: int
+    median: float | None
+
+
 class SweepDocument(TypedDict):
     """The output of `sweep --json`."""
 
@@ -44,8 +54,9 @@ class SweepDocument(TypedDict):
     is_interrupted: bool
     first_seed: int
     swarm: bool
+    """Whether each seed also chose its faults and options."""
     choices: dict[str, list[Any]]
-    """The experiment's `[swarm]` table."""
+    """The experiment's `[swarm]` table: for each setting, the values from which a seed picks one."""
     seeds: int
     earlier: int
     """How many of the seeds were resumed from an earlier sweep."""
@@ -59,20 +70,22 @@ class SweepDocument(TypedDict):
     groups: list[FailureGroup]
     unknown: list[SeedGroup]
     broken: list[SeedGroup]
-    """Seeds that ended with a run error."""
+    """Seeds that got no verdict, because an error ended their run."""
     died: dict[str, str]
     """For each seed that crashed its worker, how the worker ended."""
     medians: dict[str, float | None]
-    sometimes: dict[str, dict[str, Any]]
-    """For each rare event, the number of `seeds` that had it and its `median` count."""
+    sometimes: dict[str, RareEventCount]
+    """By name, the rare events that should happen in some seeds. If one never does, the sweep has not tested it."""
     metrics: dict[str, dict[str, Any]]
     """For each metric, its `unit`, the number of `seeds`, and the quantiles."""
     wall_s: float
     seeds_per_s: float | None
     simulated_s_per_s: float | None
+    """Simulated seconds per second of real time."""
 
 
-# explore: one seed with many schedules of faults.
+# explore: one seed with many schedules. A schedule is one or two faults, each at a site: a message, or a named point
+# in a node's code.
 
 
 class FailedSchedule(TypedDict):
@@ -85,7 +98,7 @@ class FailedSchedule(TypedDict):
 
 
 class SiteCount(TypedDict):
-    """How many schedules had a fault at one point or message, and how many of them failed."""
+    """How many schedules had a fault at one site, and how many of them failed."""
 
     site: str
     schedules: int
@@ -99,8 +112,22 @@ class ReasonCount(TypedDict):
     count: int
 
 
+class ScheduleCount(TypedDict):
+    """How many schedules of one kind were tried, and how many there are."""
+
+    tried: int
+    total: int
+
+
+class VerdictWithReason(TypedDict):
+    """The result of one run."""
+
+    verdict: str
+    why: str
+
+
 class ExploreDocument(TypedDict):
-    """The output of `explore --json`. `singles` and `pairs` count the schedules `tried` and in `total`."""
+    """The output of `explore --json`."""
 
     experiment: str
     system: str
@@ -110,10 +137,11 @@ class ExploreDocument(TypedDict):
     is_interrupted: bool
     is_cut_short: bool
     """Whether `--limit`, `--time` or Ctrl-C left schedules untried. Such an exploration cannot pass."""
-    without_faults: dict[str, str]
-    """The `verdict` and `why` of the run without any schedule."""
-    singles: dict[str, int]
-    pairs: dict[str, int]
+    without_faults: VerdictWithReason
+    singles: ScheduleCount
+    """Schedules of one fault."""
+    pairs: ScheduleCount
+    """Schedules of two faults."""
     passed: int
     missed: int
     """Schedules in which a fault had no effect."""
@@ -141,6 +169,13 @@ def label_text(label: Iterable[LabelPart], separator: str = " ") -> str:
     return separator.join(f"{part['key']}={part['value']}" if part["key"] else part["value"] for part in label)
 
 
+class SeedWithReason(TypedDict):
+    """A seed, and the reason for its verdict."""
+
+    seed: int
+    why: str
+
+
 class ColumnSummary(TypedDict):
     """The verdicts of one variant. `verdicts`, `violated` and `disturbed` count seeds."""
 
@@ -155,12 +190,17 @@ class ColumnSummary(TypedDict):
     verdicts: dict[str, int]
     violated: dict[str, int]
     checked: list[str]
+    """The names of the checks that ran."""
     disturbed: int
+    """The number of seeds whose metrics a busy machine changed."""
     availability_over_time: list[tuple[float, float]]
-    why: dict[str, dict[str, Any]]
-    """For each verdict, the first `seed` that had it and `why`."""
+    """Pairs of a time and the availability at that time, as the mean of all seeds."""
+    why: dict[str, SeedWithReason]
+    """For each verdict, the first seed that had it."""
     died: dict[str, str]
+    """For each seed that crashed its worker, how the worker ended."""
     runs: list[str]
+    """The folders of the runs that were kept."""
 
 
 class ColumnDifference(TypedDict, total=False):
@@ -169,6 +209,7 @@ class ColumnDifference(TypedDict, total=False):
     difference: float
     interval: tuple[float, float] | None
     higher_in: int
+    """The number of seeds in which this column is higher. `lower_in` is the opposite."""
     lower_in: int
     of: int
     """The number of seeds with a value in both columns."""
@@ -203,6 +244,7 @@ class CompareDocument(TypedDict):
     schema: int
     runtime: str
     slowdown: float
+    """Real seconds per second of the nodes' time. It is above 1 if the runs were slowed down for a busy machine."""
     first_seed: int
     seeds: int
     exit_code: int
@@ -213,6 +255,20 @@ class CompareDocument(TypedDict):
 
 
 # shrink: the smallest experiment that still fails.
+
+
+class Confirmation(TypedDict):
+    """How often the smallest experiment was run again, and how many of these runs failed."""
+
+    failed: int
+    runs: int
+
+
+class BeforeAndAfter(TypedDict):
+    """A value of the experiment file, and the smaller one that still fails."""
+
+    before: str
+    after: str
 
 
 class ShrinkDocument(TypedDict):
@@ -226,9 +282,11 @@ class ShrinkDocument(TypedDict):
     wall_s: float
     is_cut_short: bool
     """Whether it stopped before it had tried every reduction."""
-    confirmed: dict[str, int] | None
-    """For a real system, how many of the final `runs` have `failed`."""
+    confirmed: Confirmation | None
+    """None in simulation, where a run always repeats."""
     removed: dict[str, list[str]]
-    lowered: dict[str, dict[str, str]]
-    """For each changed key, its value `before` and `after`."""
+    """The entries that were removed from each list of the experiment file, by the list's key."""
+    lowered: dict[str, BeforeAndAfter]
+    """The changed values, by key."""
     file: str
+    """The smallest experiment."""

@@ -1,9 +1,10 @@
-"""A capture file for Wireshark, in which dropped packets have an interface of their own (the pcapng format).
+"""Writes packets.pcapng, a capture of the switch's traffic for Wireshark.
 
-The filter `frame.interface_name == "dropped"` shows them. The comment of each says why.
+The file lists two interfaces, "delivered" and "dropped". So the filter `frame.interface_name == "dropped"` shows the
+packets that faults removed, and the comment of each says why.
 
-The file is a sequence of blocks: a section header, one block for each interface, and then one for each packet. A block
-can end with options, each a code and a value.
+A pcapng file is a sequence of blocks: a section header, one block for each interface, and then one for each packet. A
+block can end with options, each a code and a value. See https://pcapng.com.
 """
 
 import struct
@@ -12,55 +13,73 @@ from pathlib import Path
 
 from chaosctl.masking import mask_bytes
 
+MAX_FILE_BYTES = 1024**3
+"""Packets beyond this file size are not captured."""
+
 INTERFACES = ("delivered", "dropped")
 
-ETHERNET = 1  # The link type.
-NANOSECONDS = 9  # The resolution of times, as a negative power of ten.
-END_OF_OPTIONS, COMMENT, IF_NAME, IF_TSRESOL = 0, 1, 2, 9  # Option codes.
-SECTION, INTERFACE, PACKET = 0x0A0D0D0A, 1, 6  # Block types.
+# Block types.
+SECTION_HEADER_BLOCK = 0x0A0D0D0A
+INTERFACE_BLOCK = 1
+PACKET_BLOCK = 6
+
+# Option codes.
+END_OF_OPTIONS = 0
+COMMENT_OPTION = 1
+INTERFACE_NAME_OPTION = 2
+TIME_RESOLUTION_OPTION = 9
 
 SECTION_HEADER = struct.pack("=IHHq", 0x1A2B3C4D, 1, 0, -1)
 """The byte-order mark, version 1.0, and an unknown length."""
 
+ETHERNET_INTERFACE = struct.pack("=HHI", 1, 0, 0)
+"""The link type Ethernet, a reserved field, and no limit on the size of packets."""
+
+NANOSECOND_RESOLUTION = bytes([9])
+"""Timestamps count units of 10^-9 s."""
+
 BLOCK_OVERHEAD_BYTES = 12
 """A block's type, and its size before and after the body."""
 
-MAX_BYTES = 1 << 30
-"""Packets beyond this file size are not captured."""
-
 
 class Capture:
-    """Writes packets, with their Ethernet headers, as they are delivered or dropped."""
+    """Writes packets, with their Ethernet headers, as they are delivered or dropped. Secrets are masked."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb")
-        self._size = 0
-        self._write(SECTION, SECTION_HEADER)
+        self._file_bytes = 0
+        self._write_block(SECTION_HEADER_BLOCK, SECTION_HEADER)
         for name in INTERFACES:
-            options = _options({IF_NAME: name.encode(), IF_TSRESOL: bytes([NANOSECONDS])})
-            self._write(INTERFACE, struct.pack("=HHI", ETHERNET, 0, 0) + options)
+            options = {INTERFACE_NAME_OPTION: name.encode(), TIME_RESOLUTION_OPTION: NANOSECOND_RESOLUTION}
+            self._write_block(INTERFACE_BLOCK, ETHERNET_INTERFACE + _encode_options(options))
 
-    def add(self, packet: bytes, dropped: str = "") -> None:
-        """Append a packet. `dropped` is the reason if it was not delivered."""
-        if self._size < MAX_BYTES:
-            interface = INTERFACES.index("dropped" if dropped else "delivered")
-            time_high, time_low = divmod(time.time_ns(), 1 << 32)
-            head = struct.pack("=IIIII", interface, time_high, time_low, len(packet), len(packet))
-            options = _options({COMMENT: dropped.encode()}) if dropped else b""
-            self._write(PACKET, head + _padded(mask_bytes(packet, keep_length=True)) + options)
+    def add_delivered(self, packet: bytes) -> None:
+        self._write_packet("delivered", packet, options=b"")
+
+    def add_dropped(self, packet: bytes, reason: str) -> None:
+        self._write_packet("dropped", packet, options=_encode_options({COMMENT_OPTION: reason.encode()}))
 
     def close(self) -> None:
         self._file.close()
 
-    def _write(self, kind: int, body: bytes) -> None:
+    def _write_packet(self, interface: str, packet: bytes, options: bytes) -> None:
+        if self._file_bytes >= MAX_FILE_BYTES:
+            return
+        time_high, time_low = divmod(time.time_ns(), 2**32)
+        captured_size = original_size = len(packet)
+        header = struct.pack("=IIIII", INTERFACES.index(interface), time_high, time_low, captured_size, original_size)
+        self._write_block(PACKET_BLOCK, header + _pad(mask_bytes(packet, keep_length=True)) + options)
+
+    def _write_block(self, block_type: int, body: bytes) -> None:
         size = struct.pack("=I", len(body) + BLOCK_OVERHEAD_BYTES)
-        self._size += self._file.write(struct.pack("=I", kind) + size + body + size)
+        self._file_bytes += self._file.write(struct.pack("=I", block_type) + size + body + size)
 
 
-def _options(values: dict[int, bytes]) -> bytes:
+def _encode_options(values: dict[int, bytes]) -> bytes:
     options = [*values.items(), (END_OF_OPTIONS, b"")]
-    return b"".join(struct.pack("=HH", code, len(value)) + _padded(value) for code, value in options)
+    return b"".join(struct.pack("=HH", code, len(value)) + _pad(value) for code, value in options)
 
 
-def _padded(data: bytes) -> bytes:
+def _pad(data: bytes) -> bytes:
+    """Append zeros up to a multiple of four bytes."""
     return data + bytes(-len(data) % 4)

@@ -1,8 +1,11 @@
 """The loopback network that nodes and the TCP proxy share: the machine's own, or a private one.
 
 Servers under test have no passwords, and any local user can connect to 127.0.0.1. A private network is a namespace that
-only its owner and root can enter. The runner stays outside, because an ordinary user could not leave again. A child
-process inside creates sockets and passes them out: a socket stays in the namespace in which it was created.
+only its owner and root can enter.
+
+The proxy is part of the runner, chaosctl's main process, and needs sockets in that network. But the runner cannot go
+there, because a process of an ordinary user could not leave again. So a child process lives in the network, creates
+sockets, and passes them to the runner. This works because a socket stays in the namespace in which it was created.
 """
 
 import errno
@@ -10,34 +13,32 @@ import os
 import socket
 import struct
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from pathlib import Path
 
-from chaosctl.linux.namespaces import leave_network
-
-PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.linux.loopback import main; main()"
-"""Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
+from chaosctl.linux.namespaces import enter_new_network
+from chaosctl.linux.programs import python_command
+from chaosctl.linux.tcp_table import read_tcp_table
 
 BATCH_SIZE = 32
-"""Sockets per request. Each round trip blocks the runner."""
+"""How many sockets the child sends at once. The runner blocks while it waits for them, so it should ask rarely."""
 
-REQUEST = struct.Struct("iii")
+SOCKET_REQUEST = struct.Struct("iii")
 """Family, type and protocol of a socket."""
 
 
 class Loopback:
-    """The machine's network, or that of the child process `pid`, which sends sockets over `channel`.
+    """Creates sockets in the network of the child process `pid`, which sends them over `channel`.
 
-    `namespaces` lists the paths that a node must enter to join the network.
+    Without these arguments, it is the machine's own network.
     """
 
     def __init__(self, pid: int | None = None, channel: socket.socket | None = None) -> None:
-        self._process = Path("/proc", str(pid or "self"))
+        self._pid = pid
         self._channel = channel
-        self._spare: dict[bytes, list[int]] = {}
+        self._spare_fds: dict[bytes, list[int]] = {}  # The rest of the last batch, by request.
         self.namespaces = [f"/proc/{pid}/ns/user", f"/proc/{pid}/ns/net"] if pid else []
+        """The paths of the namespaces that a node must enter to join the network."""
 
     def new_socket(
         self, family: int = socket.AF_INET, kind: int = socket.SOCK_STREAM, protocol: int = 0
@@ -45,48 +46,49 @@ class Loopback:
         """Return a socket in this network. Blocks briefly; raises OSError."""
         if self._channel is None:
             return socket.socket(family, kind, protocol)
-        request = REQUEST.pack(family, kind, protocol)
-        spare = self._spare.setdefault(request, [])
-        if not spare:
+        request = SOCKET_REQUEST.pack(family, kind, protocol)
+        spare_fds = self._spare_fds.setdefault(request, [])
+        if not spare_fds:
             self._channel.send(request)
             _data, descriptors, _flags, _address = socket.recv_fds(self._channel, 1, BATCH_SIZE)
-            spare.extend(descriptors)
-        if not spare:
+            spare_fds.extend(descriptors)
+        if not spare_fds:  # Linux delivers no descriptors to a process that has too many open.
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
-        return socket.socket(family, kind, protocol, spare.pop())
+        return socket.socket(family, kind, protocol, spare_fds.pop())
 
     def close(self) -> None:
         """Close the sockets that were never used."""
-        for spare in self._spare.values():
-            while spare:
-                os.close(spare.pop())
+        for spare_fds in self._spare_fds.values():
+            while spare_fds:
+                os.close(spare_fds.pop())
 
     def tcp_table(self) -> bytes:
         """Return all TCP sockets in this network, in the format of /proc/net/tcp."""
-        tables = [self._process / "net" / name for name in ("tcp", "tcp6")]
-        return b"".join(table.read_bytes() for table in tables if table.exists())
+        return read_tcp_table(self._pid)
 
 
 @contextmanager
 def private_loopback() -> Iterator[Loopback]:
     """Yield a private network, or the machine's own if namespaces are not permitted."""
-    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    with theirs:  # In a session of its own, because a terminal's Ctrl-C is for the runner.
-        process = subprocess.Popen(
-            [sys.executable, "-P", "-c", PROGRAM, *sys.path], stdin=theirs.fileno(), start_new_session=True
-        )
-    with process, ours:
-        is_permitted = bool(ours.recv(1))  # The child sends one byte from inside its namespace, or exits.
-        with closing(Loopback(process.pid, ours) if is_permitted else Loopback()) as loopback:
+    runner_end, child_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with child_end:
+        # In a session of its own, because a terminal's Ctrl-C is for the runner.
+        child = subprocess.Popen(python_command(__name__), stdin=child_end.fileno(), start_new_session=True)
+
+    with child, runner_end:
+        is_permitted = bool(runner_end.recv(1))  # The child sends one byte from inside its namespace, or exits.
+        loopback = Loopback(child.pid, runner_end) if is_permitted else Loopback()
+        with closing(loopback):
             yield loopback
 
 
 def main() -> None:
     """The child process: create a private network, and serve sockets until the runner disconnects."""
     with socket.socket(fileno=0) as runner, suppress(OSError):
-        leave_network()
+        enter_new_network()
         runner.send(b".")
-        while request := runner.recv(REQUEST.size):
+        while request := runner.recv(SOCKET_REQUEST.size):
+            family, kind, protocol = SOCKET_REQUEST.unpack(request)
             with ExitStack() as stack:
-                sockets = [stack.enter_context(socket.socket(*REQUEST.unpack(request))) for _ in range(BATCH_SIZE)]
-                socket.send_fds(runner, [b"."], [sock.fileno() for sock in sockets])
+                batch = [stack.enter_context(socket.socket(family, kind, protocol)) for _ in range(BATCH_SIZE)]
+                socket.send_fds(runner, [b"."], [sock.fileno() for sock in batch])

@@ -2,11 +2,13 @@
 
 Programs see the addresses that they would have on separate machines, and faults can drop single packets. A separate
 process (`switch.py`) forwards the packets. This module starts it and sends it the effects of faults.
+
+An *effect* is what an active fault does to traffic, such as "drop 10% of what n1 sends to n2". The runner's `Network`
+holds the effects, and passes each change on through `add_effect`, `remove_effect` and `cut_power`.
 """
 
 import subprocess
-import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import permutations
 from multiprocessing import Pipe
@@ -15,12 +17,23 @@ from typing import Any
 import trio
 
 from chaosctl.errors import RunError
-from chaosctl.experiment.model import Network as NetworkModel
-from chaosctl.linux.namespaces import address_of
-from chaosctl.linux.ports import Place
-from chaosctl.linux.switch import PROGRAM, AddEffect, CutPower, Links, RemoveEffect, Request, Setup
-from chaosctl.linux.tcp_proxy import Clock, Labeller
-from chaosctl.network.network import OPAQUE, Effect, Network
+from chaosctl.experiment.model import NetworkTable
+from chaosctl.linux import switch
+from chaosctl.linux.carrier import Clock, Labeller, ReportProblem, RootPids
+from chaosctl.linux.namespaces import node_ip_address
+from chaosctl.linux.ports import PortMapping
+from chaosctl.linux.programs import python_command
+from chaosctl.linux.switch import (
+    AddEffect,
+    CutPower,
+    LinkFilter,
+    RemoveEffect,
+    Request,
+    Setup,
+    SetupFailed,
+)
+from chaosctl.network.effect import Effect
+from chaosctl.network.network import TCP_DATA, Network
 
 SWITCH_TIMEOUT_S = 30.0
 """The switch normally answers within a millisecond."""
@@ -28,43 +41,54 @@ SWITCH_TIMEOUT_S = 30.0
 MAX_QUEUE_S = 0.5
 """Packets that would queue longer at a slow link are dropped, as by a router, so that TCP slows down."""
 
-SWITCH_EXITED = "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
+SWITCH_EXITED_MESSAGE = (
+    "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
+)
 
 
-class Packets:
+class PacketNetwork:
     """A context manager that owns the switch process and the nodes' namespaces.
 
-    `numbers` are the ports of each node. `capture` is the path of an optional pcapng file.
+    Every node has the ports `port_numbers`. If there is a `capture_path`, the switch records all packets in that file.
     """
 
     def __init__(
-        self, nodes: Sequence[str], numbers: Sequence[int], network: NetworkModel, seed: int, capture: str = ""
+        self,
+        nodes: Sequence[str],
+        port_numbers: Sequence[int],
+        network: NetworkTable,
+        seed: int,
+        capture_path: str | None = None,
     ) -> None:
-        addresses = {node: address_of(number) for number, node in enumerate(nodes, 1)}
-        self.places = {
-            (node, number): Place(f"{address}:{number}", f"{address}:{number}")
-            for node, address in addresses.items()
-            for number in numbers
-        }
-        self.namespaces: dict[str, list[str]] = {}
-        self._setup = Setup(network, addresses, seed, capture)
-        self._handles: dict[Effect, int] = {}
+        ip_addresses = {node: node_ip_address(number) for number, node in enumerate(nodes, start=1)}
+        self._setup = Setup(network, ip_addresses, seed, capture_path)
+        self._handles: dict[Effect, int] = {}  # The switch's number for each active effect.
 
-    def __enter__(self) -> "Packets":
-        self._pipe, theirs = Pipe()
-        with theirs:
+        self.namespaces: dict[str, list[str]] = {}
+        """For each node, the paths of the namespaces that it must enter. Known once the switch runs."""
+        self.port_mappings: dict[tuple[str, int], PortMapping] = {}
+        """By node and port number. No proxy is in between, so peers connect where the program listens."""
+        for node, ip_address in ip_addresses.items():
+            for port in port_numbers:
+                address = f"{ip_address}:{port}"
+                self.port_mappings[node, port] = PortMapping(inside=address, outside=address)
+
+    def __enter__(self) -> "PacketNetwork":
+        self._pipe, switch_end = Pipe()
+        with switch_end:
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-c", PROGRAM, str(theirs.fileno()), *sys.path],
+                python_command(switch.__name__, str(switch_end.fileno())),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
+                pass_fds=[switch_end.fileno()],
                 start_new_session=True,  # Ctrl-C is for the runner. The switch exits when the pipe closes.
             )
+
         reply = self._request(self._setup)
-        if isinstance(reply, str):
+        if isinstance(reply, SetupFailed):
             self.__exit__()
-            raise RunError(f"cannot make a network for each node: {reply}")
-        self.namespaces = reply
+            raise RunError(f"cannot make a network for each node: {reply.reason}")
+        self.namespaces = reply.namespaces
         return self
 
     def __exit__(self, *_error: object) -> None:
@@ -79,27 +103,37 @@ class Packets:
         self,
         network: Network,
         _clock: Clock,
-        _roots: Callable[[], Mapping[str, int]],
-        _report: Callable[[str, str], None],
+        _root_pids: RootPids,
+        _report: ReportProblem,
         _labeller: Labeller | None = None,
     ) -> None:
-        """Mirror the effects of `network` to the switch until cancelled. Raises RunError if the switch exits."""
-        network.share(self)
-        await trio.lowlevel.wait_readable(self._pipe.fileno())  # Only on EOF: `_request` consumes all replies.
-        raise RunError(SWITCH_EXITED)
+        """Mirror the effects of `network` to the switch until cancelled. Raises RunError if the switch exits.
+
+        The other arguments are those of `TcpProxy.carry`. A packet names its sender, so they are not needed here.
+        """
+        network.delegate_to(self)
+        # The switch only ever replies, and `_request` reads each reply before any other task runs. So the pipe becomes
+        # readable here only when the switch has exited.
+        await trio.lowlevel.wait_readable(self._pipe.fileno())
+        raise RunError(SWITCH_EXITED_MESSAGE)
 
     def add_effect(self, effect: Effect) -> bool:
         """Apply an effect in the switch, and return whether it concerns any link between nodes."""
-        all_links = permutations(self._setup.addresses, 2)
-        links = frozenset((source, dest) for source, dest in all_links if effect.concerns(source, dest, OPAQUE))
+        all_links = permutations(self._setup.ip_addresses, 2)
+        links = frozenset((source, dest) for source, dest in all_links if effect.matches(source, dest, TCP_DATA))
         if links:
-            picklable = replace(effect, concerns=Links(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
+            # The effect goes to another process, and its functions cannot be pickled. So `matches` becomes the list of
+            # links that it selects, and the two callbacks are left out.
+            picklable = replace(effect, matches=LinkFilter(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
             self._handles[effect] = self._request(AddEffect(picklable))
         return bool(links)
 
     def remove_effect(self, effect: Effect) -> int:
         """Remove an effect, and return how many packets it affected."""
-        return self._request(RemoveEffect(self._handles.pop(effect))) if effect in self._handles else 0
+        if effect not in self._handles:
+            return 0
+        affected_count: int = self._request(RemoveEffect(self._handles.pop(effect)))
+        return affected_count
 
     def cut_power(self, node: str) -> None:
         """Drop the data left in a killed node's sockets, which Linux would otherwise still send."""
@@ -112,5 +146,5 @@ class Packets:
             if self._pipe.poll(SWITCH_TIMEOUT_S):
                 return self._pipe.recv()
         except (EOFError, ConnectionError) as error:
-            raise RunError(SWITCH_EXITED) from error
+            raise RunError(SWITCH_EXITED_MESSAGE) from error
         raise RunError(f"the process that carries packets did not answer within {SWITCH_TIMEOUT_S:g} s.")

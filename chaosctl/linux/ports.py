@@ -4,35 +4,52 @@ import random
 import socket
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
-MIN_PORT, MAX_PORT = 10_000, 65_000
-EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-"""These ports are avoided: Linux could give one to another program while its node is down."""
+CANDIDATE_PORTS = range(10_000, 65_000)
+
+EPHEMERAL_RANGE_FILE = Path("/proc/sys/net/ipv4/ip_local_port_range")
+"""Has the range of *ephemeral* ports, which Linux gives to outgoing connections.
+
+We avoid that range. Otherwise any connection on this machine could take a node's port while the node is down.
+"""
 
 MIN_CANDIDATES = 1000
-"""If the ephemeral range leaves no more ports than this, it is used too."""
+"""If no more ports than this lie outside the ephemeral range, we accept that risk and use all candidates."""
+
+
+class Address(NamedTuple):
+    """A TCP address in the form that `socket` takes."""
+
+    host: str
+    port: int
+
+
+def split_address(address: str) -> Address:
+    """Split a text such as "127.0.0.1:8080"."""
+    host, _, port = address.rpartition(":")
+    return Address(host, int(port))
 
 
 @dataclass(frozen=True)
-class Place:
+class PortMapping:
     """One port of a node, as "host:port". The program listens at `inside`, and its peers connect to `outside`."""
 
     inside: str
     outside: str
 
-    @property
-    def number(self) -> int:
-        """The number of the port where the program listens."""
-        return int(self.inside.rpartition(":")[2])
 
+class PortReservations:
+    """Port reservations that other runs on this machine respect. They end with this process at the latest.
 
-class Ports:
-    """Port reservations that other runs on this machine respect. They end with this process at the latest."""
+    A reservation is a Unix socket that is named after the port: only one process can bind that name.
+    """
 
     def __init__(self) -> None:
-        first, last = (int(word) for word in EPHEMERAL_RANGE.read_text().split())
-        free = [port for port in range(MIN_PORT, MAX_PORT) if not first <= port <= last]
-        self._candidates = free if len(free) > MIN_CANDIDATES else list(range(MIN_PORT, MAX_PORT))
+        first_ephemeral, last_ephemeral = map(int, EPHEMERAL_RANGE_FILE.read_text().split())
+        self._candidates = [port for port in CANDIDATE_PORTS if not first_ephemeral <= port <= last_ephemeral]
+        if len(self._candidates) <= MIN_CANDIDATES:
+            self._candidates = list(CANDIDATE_PORTS)
         self._locks: list[socket.socket] = []
 
     def reserve(self) -> int:
@@ -43,6 +60,7 @@ class Ports:
             lock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
             try:
                 lock.bind(f"\0chaosctl-port-{port}")  # Linux's abstract namespace: no file is left.
+                # No other run has reserved the port. Now test that no other program uses it.
                 with socket.socket() as probe:
                     probe.bind(("", port))
             except OSError:

@@ -1,4 +1,8 @@
-"""Finds and signals a process with all its descendants, even those that have left its process group."""
+"""Finds and signals a process with all its descendants.
+
+A crash or a pause must reach every process of a node. A signal to the process group would miss those that have left it,
+as daemons and the children of PostgreSQL do. So this module follows the parent-child links in /proc.
+"""
 
 import os
 import signal
@@ -7,32 +11,42 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+BUSY_STATES = ("R", "D")
+"""The states of a thread that runs or wants to run, and of one that waits for a disk. See proc_pid_stat(5)."""
 
-def signal_tree(root: int, number: int) -> None:
-    """Signal a process and its descendants. All are stopped first, so that none can fork during the search."""
-    if number != signal.SIGCONT:
+
+def signal_tree(root: int, signal_number: int) -> None:
+    """Signal a process and its descendants.
+
+    All are stopped first, because a child that is forked during the search would miss the signal. They stay stopped, so
+    this is meant for SIGKILL, SIGSTOP and SIGCONT.
+    """
+    if signal_number != signal.SIGCONT:
         _stop_tree(root)
     for pid in descendants(root):
-        _signal(pid, number)
-    _signal(root, number)
+        _send_signal(pid, signal_number)
+    _send_signal(root, signal_number)
 
 
 def descendants(root: int) -> list[int]:
     """Return the ids of all children of a process, of their children, and so on."""
     kernel_lists_children = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").exists()
-    children = _children if kernel_lists_children else _all_children().get
+    children_by_parent = None if kernel_lists_children else _scan_all_processes()
+
     pids = [root]
     for pid in pids:  # Breadth first: the list grows during the loop.
-        pids += children(pid) or ()
+        pids += _children(pid) if children_by_parent is None else children_by_parent[pid]
     return pids[1:]
 
 
 def is_waiting(root: int) -> bool:
-    """Return whether no thread of a process or its descendants runs, wants to run, or waits for a disk."""
+    """Return whether no thread of a process or its descendants runs, wants to run, or waits for a disk.
+
+    The runner takes this as a sign that a program has finished starting and waits for its input.
+    """
     for pid in (root, *descendants(root)):
         for stat in _read_thread_files(pid, "stat"):
-            _name, _, fields = stat.rpartition(") ")  # "pid (name) state ...", see proc_pid_stat(5).
-            if fields.startswith(("R", "D")):
+            if _text_after_name(stat).startswith(BUSY_STATES):
                 return False
     return True
 
@@ -40,18 +54,19 @@ def is_waiting(root: int) -> bool:
 def parent_of(pid: int) -> int:
     """Return the parent's pid, or 0 if the process has no parent or has exited."""
     with suppress(OSError):
-        _name, _, fields = Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")
-        return int(fields.split()[1])
+        stat = Path(f"/proc/{pid}/stat").read_text(errors="replace")
+        _state, parent, *_ = _text_after_name(stat).split()
+        return int(parent)
     return 0
 
 
 def _stop_tree(root: int) -> None:
     """Stop a process and its descendants. They can fork until they are stopped, so search until none is new."""
-    _signal(root, signal.SIGSTOP)
+    _send_signal(root, signal.SIGSTOP)
     stopped: set[int] = set()
     while running := set(descendants(root)) - stopped:
         for pid in running:
-            _signal(pid, signal.SIGSTOP)
+            _send_signal(pid, signal.SIGSTOP)
         stopped |= running
 
 
@@ -68,14 +83,21 @@ def _read_thread_files(pid: int, file: str) -> Iterator[str]:
                 yield Path(f"/proc/{pid}/task/{thread}/{file}").read_text(errors="replace")
 
 
-def _all_children() -> dict[int, list[int]]:
-    """Return the children of every process of this machine."""
-    children: dict[int, list[int]] = defaultdict(list)
+def _scan_all_processes() -> defaultdict[int, list[int]]:
+    """Return the children of every process of this machine, by parent."""
+    children = defaultdict(list)
     for path in Path("/proc").glob("[0-9]*"):
-        children[parent_of(int(path.name))].append(int(path.name))
+        pid = int(path.name)
+        children[parent_of(pid)].append(pid)
     return children
 
 
-def _signal(pid: int, number: int) -> None:
+def _text_after_name(stat: str) -> str:
+    """Return the end of a line "pid (name) state parent ...". The name may itself contain spaces and brackets."""
+    _pid_and_name, _, rest = stat.rpartition(") ")
+    return rest
+
+
+def _send_signal(pid: int, signal_number: int) -> None:
     with suppress(ProcessLookupError):
-        os.kill(pid, number)
+        os.kill(pid, signal_number)

@@ -1,10 +1,12 @@
-"""Finds installed programs, including servers that Debian keeps outside PATH."""
+"""Finds installed programs, and builds the commands that start chaosctl's own child processes."""
 
 import re
 import shutil
+import sys
 from pathlib import Path
 
 SERVER_FOLDERS = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sbin", "usr/local/sbin")
+"""Where Debian keeps servers outside an ordinary user's PATH, as patterns below the root directory."""
 
 
 def find_program(name: str) -> str:
@@ -18,3 +20,14 @@ def find_program(name: str) -> str:
 def parse_version(text: str) -> list[int]:
     """Return the numbers in a version or a path, so that 16 is newer than 9.6."""
     return [int(number) for number in re.findall(r"\d+", text)]
+
+
+def python_command(module: str, *arguments: str) -> list[str]:
+    """Return a command that calls `main()` of one of our modules, with `arguments` at the start of `sys.argv[1:]`.
+
+    `python -m` would put the child's working directory on its import path, where a user's file could shadow a module.
+    So `-P` turns that off. Our own import path follows the arguments, and the child's first statement installs it.
+    """
+    import_path = [str(Path(folder).absolute()) for folder in sys.path]
+    code = f"import sys; sys.path[:] = sys.argv[{1 + len(arguments)}:]; from {module} import main; main()"
+    return [sys.executable, "-P", "-c", code, *arguments, *import_path]

@@ -1,35 +1,56 @@
 """Parses the TCP headers of raw frames, and forges the resets that abort a connection (RFC 9293, section 3.10.7).
 
-A frame, as the switch reads it from a node:
+The packet switch only forwards frames between nodes, so it has no socket that it could close. For a `reset` fault it
+sends each end a segment that seems to come from the other, as a firewall does. A frame, as the switch reads it:
 
     virtio_net_hdr (10 bytes) | Ethernet (14) | IPv4 (20 or more) | TCP (20 or more) | data
 """
 
 import struct
 from socket import IPPROTO_TCP
+from typing import NamedTuple
 
 VNET_HEADER_BYTES = 10
-"""Each frame starts with a virtio_net_hdr."""
-
-IP_START = VNET_HEADER_BYTES + 14
-"""Offset of the IP header, which follows Ethernet's."""
+ETHERNET_HEADER_BYTES = 14
+IP_START = VNET_HEADER_BYTES + ETHERNET_HEADER_BYTES
 
 MIN_HEADER_BYTES = 20
 """Size of an IP or a TCP header without options."""
 
-# Offsets of fields within their headers.
-IP_FRAGMENT, IP_PROTOCOL, IP_CHECKSUM = 6, 9, 10
-TCP_FLAGS, TCP_CHECKSUM = 13, 16
+WORD_BYTES = 4
+"""Both headers state their size in words."""
 
+# Offsets of fields within their headers.
+IP_FRAGMENT_OFFSET = 6
+IP_PROTOCOL_OFFSET = 9
+IP_CHECKSUM_OFFSET = 10
+TCP_FLAGS_OFFSET = 13
+TCP_CHECKSUM_OFFSET = 16
+
+# The IP addresses within a frame.
 SOURCE_IP = slice(IP_START + 12, IP_START + 16)
 DEST_IP = slice(IP_START + 16, IP_START + 20)
 
-FIN, SYN, RST, ACK = 1, 2, 4, 16
+# TCP flags.
+FIN = 0x01
+SYN = 0x02
+RST = 0x04
+ACK = 0x10
 
-IP_VERSION_AND_LENGTH, TTL = 0x45, 64
+# Values for the forged headers, which have no options: five words each.
+IP_VERSION_AND_SIZE = 0x45
+TCP_HEADER_SIZE = 0x50
+TIME_TO_LIVE = 64
 
-DATA_OFFSET = 5 << 4
-"""The data offset byte of a TCP header without options."""
+ConnectionId = frozenset[bytes]
+"""The two ends of a connection, each an IP address and a port. It is the same in both directions."""
+
+
+class Resets(NamedTuple):
+    """The frames that abort a connection. The receiver gets none if the connection is not established yet."""
+
+    to_sender: bytes | None = None
+    to_receiver: bytes | None = None
 
 
 def is_reset(frame: bytes) -> bool:
@@ -40,67 +61,72 @@ def is_syn(frame: bytes) -> bool:
     return bool(_flags(frame) & SYN)
 
 
-def connection_of(frame: bytes) -> frozenset[bytes]:
-    """Return the two endpoints (IP address and port) of a frame, or an empty set if it is not TCP."""
+def connection_of(frame: bytes) -> ConnectionId | None:
+    """Return the connection to which a frame belongs, or None if it is not TCP."""
     start = _tcp_start(frame)
-    if not start:
-        return frozenset()
+    if start is None:
+        return None
     source_port = frame[start : start + 2]
     dest_port = frame[start + 2 : start + 4]
     return frozenset((frame[SOURCE_IP] + source_port, frame[DEST_IP] + dest_port))
 
 
-def resets_for(frame: bytes) -> tuple[bytes, bytes]:
-    """Return reset frames for the sender and the receiver of a frame.
-
-    The second is empty if the connection is not established yet. Both are empty if the frame is not TCP.
-    """
+def forge_resets(frame: bytes) -> Resets:
+    """Return the resets that abort the connection of a frame. There are none if the frame is not TCP."""
     start = _tcp_start(frame)
-    if not start:
-        return b"", b""
-    source, dest, sequence, acknowledged, offset, flags = struct.unpack_from("!HHIIBB", frame, start)
-    forward = frame[SOURCE_IP] + frame[DEST_IP]
-    backward = frame[DEST_IP] + frame[SOURCE_IP]
+    if start is None:
+        return Resets()
+    source_port, dest_port, sequence, acknowledgement, size_field, flags = struct.unpack_from("!HHIIBB", frame, start)
+    forward_ips = frame[SOURCE_IP] + frame[DEST_IP]
+    backward_ips = frame[DEST_IP] + frame[SOURCE_IP]
 
-    if flags & ACK:  # Each side accepts a reset only with the sequence number that it expects next.
-        to_sender = _tcp_header(dest, source, RST, sequence=acknowledged)
-        to_receiver = _tcp_header(source, dest, RST, sequence=sequence)
-        return _build_frame(frame, backward, to_sender), _build_frame(frame, forward, to_receiver)
+    # The connection is established. Each side accepts a reset only with the sequence number that it expects next. The
+    # frame has both: its sender expects `acknowledgement`, and its receiver expects `sequence`.
+    if flags & ACK:
+        to_sender = _tcp_header(dest_port, source_port, RST, sequence=acknowledgement)
+        to_receiver = _tcp_header(source_port, dest_port, RST, sequence=sequence)
+        return Resets(_build_frame(frame, backward_ips, to_sender), _build_frame(frame, forward_ips, to_receiver))
 
     # The sender is still connecting. It accepts only a reset that acknowledges its segment.
-    header_words = offset >> 4
-    data_bytes = len(frame) - start - 4 * header_words
+    header_words = size_field >> 4
+    data_bytes = len(frame) - start - WORD_BYTES * header_words
     length = data_bytes + (flags & (SYN | FIN)).bit_count()  # Each of these flags takes a sequence number.
-    refusal = _tcp_header(dest, source, RST | ACK, acknowledged=(sequence + length) % (1 << 32))
-    return _build_frame(frame, backward, refusal), b""
+    refusal = _tcp_header(dest_port, source_port, RST | ACK, acknowledgement=(sequence + length) % 2**32)
+    return Resets(to_sender=_build_frame(frame, backward_ips, refusal))
 
 
-def _tcp_header(source_port: int, dest_port: int, flags: int, *, sequence: int = 0, acknowledged: int = 0) -> bytes:
-    return struct.pack("!HHIIBB6x", source_port, dest_port, sequence, acknowledged, DATA_OFFSET, flags)
+def _tcp_header(source_port: int, dest_port: int, flags: int, *, sequence: int = 0, acknowledgement: int = 0) -> bytes:
+    # The last six bytes are zero: the window, the checksum, which is set later, and the urgent pointer.
+    return struct.pack("!HHIIBB6x", source_port, dest_port, sequence, acknowledgement, TCP_HEADER_SIZE, flags)
 
 
-def _build_frame(frame: bytes, addresses: bytes, tcp: bytes) -> bytes:
-    """Wrap a TCP header in an IP header with these addresses, and in the Ethernet header of `frame`."""
-    pseudo_header = addresses + struct.pack("!HH", IPPROTO_TCP, len(tcp))
-    tcp = _with_checksum(tcp, TCP_CHECKSUM, pseudo_header)
-    ip = struct.pack("!BxH4xBB2x", IP_VERSION_AND_LENGTH, MIN_HEADER_BYTES + len(tcp), TTL, IPPROTO_TCP) + addresses
-    ethernet = frame[VNET_HEADER_BYTES:IP_START]
-    return bytes(VNET_HEADER_BYTES) + ethernet + _with_checksum(ip, IP_CHECKSUM) + tcp
+def _build_frame(original: bytes, ip_addresses: bytes, tcp_header: bytes) -> bytes:
+    """Wrap a TCP header in an IP header with these two addresses, and in the Ethernet header of `original`."""
+    pseudo_header = ip_addresses + struct.pack("!HH", IPPROTO_TCP, len(tcp_header))
+    tcp_header = _with_checksum(tcp_header, TCP_CHECKSUM_OFFSET, pseudo_header)
+
+    packet_bytes = MIN_HEADER_BYTES + len(tcp_header)
+    ip_header = struct.pack("!BxH4xBB2x", IP_VERSION_AND_SIZE, packet_bytes, TIME_TO_LIVE, IPPROTO_TCP) + ip_addresses
+    ip_header = _with_checksum(ip_header, IP_CHECKSUM_OFFSET)
+
+    ethernet_header = original[VNET_HEADER_BYTES:IP_START]
+    return bytes(VNET_HEADER_BYTES) + ethernet_header + ip_header + tcp_header
 
 
 def _flags(frame: bytes) -> int:
     start = _tcp_start(frame)
-    return frame[start + TCP_FLAGS] if start else 0
+    return 0 if start is None else frame[start + TCP_FLAGS_OFFSET]
 
 
-def _tcp_start(frame: bytes) -> int:
-    """Return the offset of the TCP header, or 0 for another protocol or a later IP fragment."""
+def _tcp_start(frame: bytes) -> int | None:
+    """Return the offset of the TCP header, or None for another protocol or a later IP fragment."""
     ip_header_words = frame[IP_START] & 0x0F
-    start = IP_START + 4 * ip_header_words
-    fragment_offset = struct.unpack_from("!H", frame, IP_START + IP_FRAGMENT)[0] & 0x1FFF
-    is_tcp = frame[IP_START + IP_PROTOCOL] == IPPROTO_TCP
-    has_header = fragment_offset == 0 and len(frame) >= start + MIN_HEADER_BYTES
-    return start if is_tcp and has_header else 0
+    start = IP_START + WORD_BYTES * ip_header_words
+    (fragment_field,) = struct.unpack_from("!H", frame, IP_START + IP_FRAGMENT_OFFSET)
+    is_first_fragment = fragment_field & 0x1FFF == 0  # The upper three bits are flags.
+    is_tcp = frame[IP_START + IP_PROTOCOL_OFFSET] == IPPROTO_TCP
+    has_header = is_first_fragment and len(frame) >= start + MIN_HEADER_BYTES
+    return start if is_tcp and has_header else None
 
 
 def _with_checksum(header: bytes, offset: int, pseudo_header: bytes = b"") -> bytes:

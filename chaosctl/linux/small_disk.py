@@ -1,7 +1,10 @@
-"""A disk that a fault can fill: a tmpfs that is remounted with its size reduced to its current usage.
+"""A disk that a fault can fill, so that a server's writes fail with "No space left on device".
 
-It needs root. The mount lives in a private mount namespace, so it disappears with the run's last process. fsync does
-nothing on a tmpfs, which is enough for crashes of a server but not for power cuts.
+The disk is a tmpfs, a file system in memory. `fill` writes nothing: it shrinks the tmpfs to the size of its content.
+Call `enter_mount_namespace` once, then `put_on_small_disk` for each data folder, and then `fill` and `free` at will.
+
+It needs root. The mount lives in a private mount namespace, so it disappears with the run's last process. The content
+survives the crash of a server. But fsync does nothing on a tmpfs, so this disk cannot show what a power cut loses.
 """
 
 import os
@@ -11,10 +14,12 @@ import sys
 from pathlib import Path
 
 from chaosctl.errors import RunError
-from chaosctl.linux.namespaces import call_libc
+from chaosctl.linux.libc import call_libc
 
 DISK_BYTES = 512 * 1024 * 1024
 """An upper bound. A tmpfs takes memory only for its content."""
+
+MAX_STDERR_CHARS = 300
 
 # Flags of unshare(2), mount(2) and umount2(2).
 CLONE_NEWNS = 0x20000
@@ -24,7 +29,7 @@ MS_PRIVATE = 1 << 18
 MNT_DETACH = 2
 
 
-def enter_namespace() -> str:
+def enter_mount_namespace() -> str:
     """Move the calling thread to a private mount namespace. Return the reason if that fails, otherwise ""."""
     if sys.platform != "linux" or os.geteuid() != 0:
         return "only root on Linux can fill a server's disk"
@@ -41,28 +46,31 @@ def put_on_small_disk(folder: Path) -> None:
     original = folder.with_name(f"{folder.name}-made")
     folder.rename(original)
     folder.mkdir()
-    _mount(folder, DISK_BYTES, flags=0)
+    _mount_tmpfs(folder, DISK_BYTES, flags=0)
+
+    # Unlike shutil, `cp -a` keeps the owners of the files.
     result = subprocess.run(["cp", "-a", f"{original}/.", str(folder)], capture_output=True, text=True, check=False)
     if result.returncode:
-        raise RunError(f"{folder} could not be put on a small disk: {result.stderr.strip()[-300:]}")
+        raise RunError(f"{folder} could not be put on a small disk: {result.stderr.strip()[-MAX_STDERR_CHARS:]}")
     shutil.rmtree(original)
 
 
 def fill(folder: Path) -> None:
     """Shrink the disk so that it has no free space."""
     usage = os.statvfs(folder)
-    _mount(folder, (usage.f_blocks - usage.f_bfree) * usage.f_frsize, flags=MS_REMOUNT)
+    used_bytes = (usage.f_blocks - usage.f_bfree) * usage.f_frsize
+    _mount_tmpfs(folder, used_bytes, flags=MS_REMOUNT)
 
 
 def free(folder: Path) -> None:
     """Undo `fill`."""
-    _mount(folder, DISK_BYTES, flags=MS_REMOUNT)
+    _mount_tmpfs(folder, DISK_BYTES, flags=MS_REMOUNT)
 
 
-def remove(folder: Path) -> None:
+def unmount(folder: Path) -> None:
     """Unmount the disk, which discards its content."""
     call_libc("umount2", os.fsencode(folder), MNT_DETACH)
 
 
-def _mount(folder: Path, size: int, *, flags: int) -> None:
-    call_libc("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", flags, f"size={size}".encode())
+def _mount_tmpfs(folder: Path, size_bytes: int, *, flags: int) -> None:
+    call_libc("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", flags, f"size={size_bytes}".encode())

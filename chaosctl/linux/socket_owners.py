@@ -2,34 +2,38 @@
 
 The source address does not help, because all nodes connect from 127.0.0.1. So the kernel is asked for the inode of the
 socket, and the nodes' processes are searched for a link "socket:[inode]" in /proc/pid/fd.
+
+The TCP proxy needs this to apply the right faults: a partition between n1 and n2 must not stop a connection from n3.
 """
 
 import os
 import socket
 import struct
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Iterator, Set
 from contextlib import suppress
 
+from chaosctl.linux import netlink
+from chaosctl.linux.carrier import RootPids
 from chaosctl.linux.loopback import Loopback
-from chaosctl.linux.namespaces import NLM_F_REQUEST, netlink_message
+from chaosctl.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
+from chaosctl.linux.ports import Address
 from chaosctl.linux.process_tree import descendants, parent_of
 
-Address = tuple[str, int]
+MAX_RECENT_PIDS = 100
+"""Few processes open most connections, so those that did recently are searched first."""
 
-MAX_REMEMBERED_PROCESSES = 100
+ANY_STATE_MASK = 0xFFFFFFFF
 
-NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
-ALL_STATES = NO_COOKIE = 0xFFFFFFFF
-
-TYPE_OFFSET, INODE_OFFSET = 4, 84
-"""Positions in the kernel's answer. See struct inet_diag_msg in linux/inet_diag.h."""
+# Offsets in the kernel's answer: a struct nlmsghdr, then a struct inet_diag_msg (linux/inet_diag.h).
+MESSAGE_TYPE_OFFSET = 4
+INODE_OFFSET = 84
 
 
-class Owners:
-    """Maps sockets to nodes. `roots` returns the pid at the root of each node's process tree."""
+class SocketOwners:
+    """Finds the node that has a socket open."""
 
-    def __init__(self, roots: Callable[[], Mapping[str, int]], loopback: Loopback) -> None:
-        self._roots = roots
+    def __init__(self, root_pids: RootPids, loopback: Loopback) -> None:
+        self._root_pids = root_pids
         self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
         self._recent_pids: list[int] = []
 
@@ -41,68 +45,76 @@ class Owners:
 
         Blocks for milliseconds. Raises LookupError if the socket is already closed.
         """
-        inode = _inode(self._kernel, client, server)
-        node = self.nodes_with({inode}).get(inode)
+        inode = _client_inode(self._kernel, client, server)
+        node = self.nodes_by_inode({inode}).get(inode)
         if node is None:
-            _inode(self._kernel, client, server)  # The client may have closed it during the search.
+            # Either another program owns the socket, or a node closed it while we searched. Ask the kernel again: in
+            # the second case, this raises LookupError.
+            _client_inode(self._kernel, client, server)
         return node
 
-    def nodes_with(self, inodes: Set[int]) -> dict[int, str | None]:
-        """Return the node that has each of these sockets. Sockets of other programs are left out."""
-        wanted = {f"socket:[{inode}]": inode for inode in inodes}
+    def nodes_by_inode(self, inodes: Set[int]) -> dict[int, str | None]:
+        """Return the node that has each of these sockets open.
+
+        A socket that no searched process has open is left out. The node is None if the socket was found, but its
+        process is no longer in the tree of any node.
+        """
+        inodes_by_link = {f"socket:[{inode}]": inode for inode in inodes}
         nodes: dict[int, str | None] = {}
-        if not wanted:
+        if not inodes_by_link:
             return nodes
-        for pid in self._candidates():
-            for name in _open_files(pid):
-                if name not in wanted:
+        for pid in self._candidate_pids():
+            for link in _open_files(pid):
+                if link not in inodes_by_link:
                     continue
+                inode = inodes_by_link.pop(link)
                 self._remember(pid)
-                nodes[wanted.pop(name)] = self._node_of_process(pid)
-                if not wanted:
+                nodes[inode] = self._node_of_process(pid)
+                if not inodes_by_link:
                     return nodes
         return nodes
 
     def _remember(self, pid: int) -> None:
+        """Move a process to the front of those that are searched first."""
         others = [other for other in self._recent_pids if other != pid]
-        self._recent_pids = [pid, *others][:MAX_REMEMBERED_PROCESSES]
+        self._recent_pids = [pid, *others][:MAX_RECENT_PIDS]
 
-    def _candidates(self) -> Iterator[int]:
+    def _candidate_pids(self) -> Iterator[int]:
         """Yield the processes of all nodes, starting with those that connected recently."""
         yield from tuple(self._recent_pids)
-        for root in tuple(self._roots().values()):
+        for root in tuple(self._root_pids().values()):
             yield from (root, *descendants(root))
 
     def _node_of_process(self, pid: int) -> str | None:
-        nodes = {root: node for node, root in self._roots().items()}
-        while pid > 1 and pid not in nodes:
+        """Walk up from a process to the root of a node's tree."""
+        nodes_by_root = {root: node for node, root in self._root_pids().items()}
+        while pid > 1 and pid not in nodes_by_root:
             pid = parent_of(pid)
-        return nodes.get(pid)
+        return nodes_by_root.get(pid)
 
 
-def _inode(kernel: socket.socket, client: Address, server: Address) -> int:
+def _client_inode(kernel: socket.socket, client: Address, server: Address) -> int:
     """Return the inode of the client's socket. sock_diag(7) is far faster than reading /proc/net/tcp.
 
     An IPv4 query also finds IPv6 sockets that are connected to an IPv4 address, such as Java's.
     """
-    kernel.send(_diag_request(client, server))
-    answer = kernel.recv(4096)
-    is_found = struct.unpack_from("=H", answer, TYPE_OFFSET)[0] == SOCK_DIAG_BY_FAMILY
-    inode = int(struct.unpack_from("=I", answer, INODE_OFFSET)[0]) if is_found else 0
-    if not inode:
-        raise LookupError(f"the connection from {client} is closed")
-    return inode
+    netlink.send_request(kernel, SOCK_DIAG_BY_FAMILY, _select_connection(client, server))
+    answer = kernel.recv(netlink.MAX_DATAGRAM_BYTES)
+    (message_type,) = struct.unpack_from("=H", answer, MESSAGE_TYPE_OFFSET)
+    if message_type == SOCK_DIAG_BY_FAMILY:
+        (inode,) = struct.unpack_from("=I", answer, INODE_OFFSET)
+        if inode != 0:  # A closed socket stays in the table for a while, without an inode.
+            return int(inode)
+    raise LookupError(f"the connection from {client} is closed")
 
 
-def _diag_request(client: Address, server: Address) -> bytes:
-    """Return a netlink message with a struct inet_diag_req_v2 that selects one connection."""
-    client_host, client_port = client
-    server_host, server_port = server
-    selector = struct.pack("=BB2xI", socket.AF_INET, socket.IPPROTO_TCP, ALL_STATES)
-    ports = struct.pack("!HH", client_port, server_port)
-    hosts = struct.pack("16s16s", socket.inet_aton(client_host), socket.inet_aton(server_host))
-    body = selector + ports + hosts + struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
-    return netlink_message(SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, body)
+def _select_connection(client: Address, server: Address) -> bytes:
+    """Return a struct inet_diag_req_v2 that selects one connection."""
+    protocol = struct.pack("=BB2xI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE_MASK)
+    ports = struct.pack("!HH", client.port, server.port)
+    hosts = struct.pack("16s16s", socket.inet_aton(client.host), socket.inet_aton(server.host))
+    cookie = struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
+    return protocol + ports + hosts + cookie
 
 
 def _open_files(pid: int) -> Iterator[str]:

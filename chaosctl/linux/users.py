@@ -1,4 +1,8 @@
-"""Runs servers under unprivileged accounts if chaosctl is root. PostgreSQL, for one, refuses to run as root."""
+"""Runs servers under unprivileged accounts if chaosctl is root. PostgreSQL, for one, refuses to run as root.
+
+`user` is the account that a server's Debian package creates, such as "postgres". If chaosctl is not root, it cannot
+switch accounts, so `user` is ignored and everything belongs to the current user.
+"""
 
 import getpass
 import os
@@ -9,43 +13,49 @@ from pathlib import Path
 
 from chaosctl.errors import RunError
 
+MAX_OUTPUT_CHARS = 500
 
-def make_data(folder: Path, user: str, command: Sequence[str], statements: str = "") -> None:
+READ_ANY_FILE = "+dac_read_search"
+"""The one capability of root that a server keeps: it may read any file and enter any directory.
+
+The run's folder may be below a directory such as /root. Without this, the server could not reach its own data there.
+"""
+
+
+def initialize_data_folder(folder: Path, user: str, command: Sequence[str], statements: str = "") -> None:
     """Create `folder` and run a setup command as `user`, with `statements` on stdin. Raises RunError if it fails."""
-    make_folder(folder, user)
+    create_server_folder(folder, user)
     result = subprocess.run(
         [*run_as(user), *command], cwd="/", input=statements, capture_output=True, text=True, check=False
     )
     if result.returncode:
-        output = (result.stderr + result.stdout).strip()[-500:]
+        output = (result.stderr + result.stdout).strip()[-MAX_OUTPUT_CHARS:]
         raise RunError(f"{Path(command[0]).name} could not create {folder}: {output}")
 
 
-def make_folder(folder: Path, user: str) -> None:
+def create_server_folder(folder: Path, user: str) -> None:
     """Create a private folder for a server that runs as `user`."""
     folder.mkdir(parents=True, exist_ok=True)
     folder.chmod(0o700)
-    if owner := _owner(user):
-        shutil.chown(folder, owner, owner)
+    if account := _account_for(user):
+        shutil.chown(folder, user=account, group=account)
 
 
 def run_as(user: str) -> list[str]:
-    """Return a command prefix that switches to `user`. It is empty unless we are root.
-
-    The user keeps CAP_DAC_READ_SEARCH, because the run's folder may be below a directory that only root can enter.
-    """
-    owner = _owner(user)
-    capability = "+dac_read_search"
-    options = f"--reuid={owner} --regid={owner} --clear-groups --inh-caps={capability} --ambient-caps={capability}"
-    return ["setpriv", *options.split()] if owner else []
+    """Return a command prefix that switches to `user`. It is empty unless we are root."""
+    account = _account_for(user)
+    if account is None:
+        return []
+    identity = [f"--reuid={account}", f"--regid={account}", "--clear-groups"]
+    return ["setpriv", *identity, f"--inh-caps={READ_ANY_FILE}", f"--ambient-caps={READ_ANY_FILE}"]
 
 
-def our_user() -> str:
+def current_user() -> str:
     """Return the login name that backend servers must admit."""
     return getpass.getuser()
 
 
-def copy_owned(template: Path, folder: Path) -> None:
+def copy_with_owners(template: Path, folder: Path) -> None:
     """Copy a folder, and preserve the owners and modes of its files."""
     shutil.copytree(template, folder)
     if os.geteuid() != 0:
@@ -55,12 +65,12 @@ def copy_owned(template: Path, folder: Path) -> None:
         os.chown(folder / path.relative_to(template), status.st_uid, status.st_gid)
 
 
-def _owner(user: str) -> str:
-    """Return `user`, or "nobody" if that account does not exist. Return "" unless we are root."""
+def _account_for(user: str) -> str | None:
+    """Return `user`, or "nobody" if that account does not exist. Return None unless we are root."""
     import pwd  # noqa: PLC0415 - simulations load this module, also on Windows.
 
     if os.geteuid() != 0:
-        return ""
+        return None
     try:
         return pwd.getpwnam(user).pw_name
     except KeyError:

@@ -2,6 +2,9 @@
 
 `demand.py` decides which operations count, in which phase, and with which weight. Each metric has one value per
 *slice*: a selection of operations by phase, side of a partition, kind of operation (`f`) and node.
+
+An operation is *due* when the workload's schedule says to send it. Its latency counts from then, even if its client was
+still busy. The phase `all` ends with the experiment's `duration`, before the grace period in which the system recovers.
 """
 
 from array import array
@@ -12,10 +15,12 @@ from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.phases import ALL
+from chaosctl.history.phases import ALL, PhaseName
 from chaosctl.history.recording import Recording, cached_per_recording
+from chaosctl.history.records import Outcome
 from chaosctl.metrics.demand import Demand, Sample, Slice, demand_of, slices_of
-from chaosctl.metrics.metric import Observed
+from chaosctl.metrics.metric import Dimension, Direction, Observed
+from chaosctl.units import NS_PER_MS, NS_PER_S
 
 
 class Availability:
@@ -26,16 +31,16 @@ class Availability:
     """
 
     unit: ClassVar[str] = "share"
-    better: ClassVar[str] = "higher"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+    better: ClassVar[Direction] = "higher"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each slice in which an operation was due."""
         values = []
-        for part, samples in demand_of(observed.recording).by_slice.items():
-            available = sum(sample.weight for sample in samples if sample.is_available(part))
-            due = sum(sample.weight for sample in samples)
-            values.append(MeasuredValue(available / due, len(samples), *part))
+        for selection, samples in demand_of(observed.recording).by_slice.items():
+            available_weight = sum(sample.weight for sample in samples if sample.is_available(selection))
+            due_weight = sum(sample.weight for sample in samples)
+            values.append(selection.measured_value(available_weight / due_weight, samples=len(samples)))
         return values
 
 
@@ -43,18 +48,18 @@ class Operations:
     """Operations by result: ok, failed or indeterminate. Final reads do not count."""
 
     unit: ClassVar[str] = "operations"
-    better: ClassVar[str] = ""
-    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
-    types: ClassVar[tuple[str, ...]] = ("ok", "fail", "info")
+    better: ClassVar[Direction] = ""
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
+    types: ClassVar[tuple[Outcome, ...]] = ("ok", "fail", "info")
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return three counts for each slice in which an operation was due."""
         values = []
-        for part, samples in demand_of(observed.recording).by_slice.items():
+        for selection, samples in demand_of(observed.recording).by_slice.items():
             # An operation may be split into several samples, but counts once.
             outcomes = {sample.call.invoked.index: sample.call.outcome for sample in samples}
             counts = Counter(outcomes.values())
-            values += [MeasuredValue(counts[kind], len(outcomes), *part, {"type": kind}) for kind in self.types]
+            values += [selection.measured_value(counts[name], samples=len(outcomes), type=name) for name in self.types]
         return values
 
 
@@ -62,20 +67,21 @@ class Throughput:
     """Successful operations per second, counted when they complete."""
 
     unit: ClassVar[str] = "1/s"
-    better: ClassVar[str] = "higher"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase", "f", "node")
+    better: ClassVar[Direction] = "higher"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "f", "node")
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate for each slice in which an operation was due."""
         demand = demand_of(observed.recording)
         successes = _successes_by_slice(demand)
         values = []
-        for part, samples in demand.by_slice.items():
-            spans = observed.phases.spans(part.phase)
+        for selection, samples in demand.by_slice.items():
+            spans = observed.phases.spans(selection.phase)
+            # The time in which the cluster was still starting does not count.
             length_ns = sum(end - max(start, demand.started_ns) for start, end in spans)
-            if length_ns > 0 and not part.side:
-                per_second = successes[part] * 1e9 / length_ns
-                values.append(MeasuredValue(per_second, len(samples), *part))
+            if length_ns > 0 and not selection.side:  # Throughput has no values by side.
+                per_second = successes[selection] * NS_PER_S / length_ns
+                values.append(selection.measured_value(per_second, samples=len(samples)))
         return values
 
 
@@ -86,17 +92,18 @@ class LatencyP50:
     """
 
     unit: ClassVar[str] = "ms"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
     percent: ClassVar[int] = 50
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a latency for each slice in which an operation was answered."""
-        return [
-            MeasuredValue(latencies.percentile(self.percent) / 1e6, len(latencies.sorted_ns), *part)
-            for part, latencies in _latencies_by_slice(observed.recording).items()
-            if latencies.sorted_ns
-        ]
+        values = []
+        for selection, latencies in _latencies_by_slice(observed.recording).items():
+            if latencies.sorted_ns:
+                latency_ms = latencies.percentile(self.percent) / NS_PER_MS
+                values.append(selection.measured_value(latency_ms, samples=len(latencies.sorted_ns)))
+        return values
 
 
 class LatencyP95(LatencyP50):
@@ -117,21 +124,26 @@ class LatencyMax(LatencyP50):
     percent: ClassVar[int] = 100
 
 
+_Group = tuple[tuple[PhaseName, ...], str, str]
+"""Phases, kind of operation and node. Operations that agree in all three lie in the same slices."""
+
+
 def _successes_by_slice(demand: Demand) -> Counter[Slice]:
     """Count the successful operations of each slice, in the phase in which they completed."""
     phases = demand.phases
-    # Count alike operations first, so that their slices are listed once and not for each operation.
-    groups = Counter[tuple[tuple[str, ...], str, str]]()
+    # A run has many operations but few groups, so we look up the slices once per group.
+    counts = Counter[_Group]()
     for call in demand.calls:
         if call.outcome == "ok" and call.ended_ns < phases.end_ns:
-            phase = phases.phase(call.ended_ns)
-            counted_in = (ALL, phase) if call.ended_ns < phases.duration_ns else (phase,)
-            groups[counted_in, call.invoked.f, call.invoked.node] += 1
+            phase = phases.phase_at(call.ended_ns)
+            is_in_grace = call.ended_ns >= phases.duration_ns
+            call_phases: tuple[PhaseName, ...] = (phase,) if is_in_grace else (ALL, phase)
+            counts[call_phases, call.invoked.f, call.invoked.node] += 1
 
     successes = Counter[Slice]()
-    for (group_phases, f, node), count in groups.items():
-        for part in set(slices_of(group_phases, side="", f=f, node=node)):
-            successes[part] += count
+    for (group_phases, f, node), count in counts.items():
+        for selection in set(slices_of(group_phases, side="", f=f, node=node)):
+            successes[selection] += count
     return successes
 
 
@@ -143,12 +155,12 @@ class _Latencies(NamedTuple):
 
     @classmethod
     def of(cls, samples: list[Sample]) -> "_Latencies":
-        answered = [sample for sample in samples if sample.call.is_answered]
-        answered.sort(key=lambda sample: sample.call.latency_ns)
+        answers = [sample for sample in samples if sample.call.is_answered]
+        answers.sort(key=lambda sample: sample.call.latency_ns)
         # Each operation is in many slices, and an array takes a fifth of the memory of a list.
         return cls(
-            sorted_ns=array("d", (sample.call.latency_ns for sample in answered)),
-            cumulative_weights=array("d", accumulate(sample.weight for sample in answered)),
+            sorted_ns=array("d", (sample.call.latency_ns for sample in answers)),
+            cumulative_weights=array("d", accumulate(sample.weight for sample in answers)),
         )
 
     def percentile(self, percent: int) -> float:
@@ -160,4 +172,4 @@ class _Latencies(NamedTuple):
 
 @cached_per_recording
 def _latencies_by_slice(recording: Recording) -> dict[Slice, _Latencies]:
-    return {part: _Latencies.of(samples) for part, samples in demand_of(recording).by_slice.items()}
+    return {selection: _Latencies.of(samples) for selection, samples in demand_of(recording).by_slice.items()}

@@ -7,6 +7,7 @@ single-decree Paxos has only slot 0. A value is chosen once a quorum of acceptor
 from collections import defaultdict
 from typing import ClassVar
 
+from chaosctl.experiment.metric_needs import AnyOf, MetricNeed
 from chaosctl.history.event_types.consensus import (
     Accepted,
     Ballot,
@@ -19,7 +20,10 @@ from chaosctl.history.event_types.consensus import (
 )
 from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.metrics.metric import Observed
+from chaosctl.metrics.metric import Dimension, Direction, Observed
+
+_SlotBallot = tuple[int, Ballot]
+"""A slot and a ballot in it. Multi-Paxos uses the same ballot for many slots."""
 
 
 class PrematureBeliefs:
@@ -29,47 +33,51 @@ class PrematureBeliefs:
     """
 
     unit: ClassVar[str] = "beliefs"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-    needs: ClassVar[tuple[str, ...]] = ("event:proposed",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("proposed",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing without a quorum or a learned value."""
         quorum = observed.recording.info.quorum
         if quorum is None or not was_emitted(observed.recording, "learned", "chosen_seen"):
             return []
-        acceptors: defaultdict[tuple[int, Ballot], set[str]] = defaultdict(set)
-        beliefs = premature = 0
+
+        acceptors: defaultdict[_SlotBallot, set[str]] = defaultdict(set)
+        beliefs = 0
+        premature_beliefs = 0
         for event in events_of(observed.recording, Accepted, Learned, ChosenSeen):
             if isinstance(event, Accepted):
                 acceptors[event.slot, event.ballot].add(event.node)
             elif isinstance(event, Learned) and event.ballot:
+                # A learner or a proposer believes that a value is chosen (`ChosenSeen` is a kind of `Learned`). The
+                # events are in order of time, so `acceptors` has only those that accepted before this moment.
                 beliefs += 1
                 if len(acceptors[event.slot, event.ballot]) < quorum:
-                    premature += 1
-        return [MeasuredValue(premature, beliefs)] if beliefs else []
+                    premature_beliefs += 1
+        return [MeasuredValue(premature_beliefs, samples=beliefs)] if beliefs else []
 
 
 class BallotsWasted:
     """Ballots that decided nothing, because proposers competed or messages were lost."""
 
     unit: ClassVar[str] = "ballots"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-    needs: ClassVar[tuple[str, ...]] = ("event:proposed",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("proposed",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no decision names its ballot. Samples are decided slots."""
         decisions = events_of(observed.recording, Learned, ChosenSeen)
-        decisive = {(event.slot, event.ballot) for event in decisions if event.ballot}
-        if not decisive:
+        deciding_ballots = {(event.slot, event.ballot) for event in decisions if event.ballot}
+        if not deciding_ballots:
             return []
-        decided_slots = {slot for slot, _ in decisive}
+        decided_slots = {slot for slot, _ in deciding_ballots}
 
         steps: list[Promised | ProposalEvent | BallotRefused] = events_of(
             observed.recording, Promised, Proposed, Accepted, BallotRefused
         )
-        begun = {(step.slot or 0, step.ballot) for step in steps}
-        # In a slot that is still open, a ballot may yet decide.
-        wasted = [ballot for slot, ballot in begun - decisive if slot in decided_slots]
-        return [MeasuredValue(len(wasted), samples=len(decided_slots))]
+        all_ballots = {(step.slot or 0, step.ballot) for step in steps}  # A promise for all slots counts for slot 0.
+        # Only decided slots count. In any other slot, a ballot may still have been under way when the run ended.
+        wasted_ballots = [ballot for slot, ballot in all_ballots - deciding_ballots if slot in decided_slots]
+        return [MeasuredValue(len(wasted_ballots), samples=len(decided_slots))]

@@ -1,28 +1,30 @@
-"""The demand on a system: every operation that was due, with its phase, its side and its weight.
+"""The demand on a system: every operation that clients wanted to send, and where and how much it counts.
 
-All availability and latency numbers, in metrics and in charts, are computed from these samples. The rules:
-
-- With a rate, each operation is one sample. Without one, an operation weighs as much as it kept its client busy.
-  Otherwise a thousand fast refusals would outweigh one long hang.
-- An operation belongs to the time at which it was due. If a fault catches it under way, it belongs to that fault.
-- An answer after the end of a fault is no success during the fault, unless the node gave answers of that latency all
-  along.
-- The start of a cluster is no outage: operations that failed before its first answer are left out.
+All availability and latency numbers, in metrics and in charts, are computed from these *samples*. Each has a phase
+(before, during or after the faults) and, during a partition, a side (the majority or the minority).
 
 An operation is *due* when the workload's schedule says to send it, even if its client is still busy. It is *affected*
-if it got no answer in time, or a slow one. A *side* is the majority or the minority of a partition.
+if it got no answer in time, or a slow one. Four rules turn operations into samples:
+
+1. If clients send at a fixed rate, each operation has weight 1. Without a rate, they send as fast as they get answers,
+   and an operation weighs as much as it took. Otherwise a thousand fast refusals would outweigh one long hang.
+2. An operation counts at the time at which it was due. But if a fault starts while it is under way and affects it, it
+   counts for that fault (`Demand.charged_at`).
+3. An operation that hangs until a fault ends, and is answered then, is no success of the system during that fault
+   (`Demand._make_sample`).
+4. The start of a cluster is no outage. Operations that failed before its first answer are left out.
 """
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median_low
 from typing import NamedTuple
 
-from chaosctl.history.calls import Call, load_of
-from chaosctl.history.phases import ALL, FAULTS, Phases
+from chaosctl.history.calls import Call, workload_calls
+from chaosctl.history.measurements import MeasuredValue
+from chaosctl.history.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.history.recording import Recording, cached_per_recording
 
 SLOW_FACTOR = 4
@@ -38,10 +40,14 @@ MAX_START_SHARE = 0.5
 class Slice(NamedTuple):
     """A selection of operations. An empty string selects all sides, operations or nodes."""
 
-    phase: str = ALL
+    phase: PhaseName = ALL
     side: str = ""
     f: str = ""
     node: str = ""
+
+    def measured_value(self, value: float, *, samples: int, **extra: object) -> MeasuredValue:
+        """Return a metric's value for this slice."""
+        return MeasuredValue(value, samples, phase=self.phase, side=self.side, f=self.f, node=self.node, extra=extra)
 
 
 class Sample(NamedTuple):
@@ -49,19 +55,25 @@ class Sample(NamedTuple):
 
     call: Call
     time_ns: int
+    """When this part of the operation begins."""
     weight: int
     """1 with a rate, else the length of this part in nanoseconds."""
-    phase: str
+    phase: PhaseName
     side: str
+    """Empty outside a partition."""
     outlasted_fault: bool
     """Whether the answer had to wait for the end of a fault."""
 
-    def is_available(self, part: Slice) -> bool:
-        """Return whether it counts as a success in a slice. A side exists only during its fault."""
-        is_about_fault = part.phase == FAULTS or bool(part.side)
+    def is_available(self, selection: Slice) -> bool:
+        """Return whether it counts as a success in a slice.
+
+        An answer that waited for the end of a fault is a success of the whole run, if it came within the timeout. It is
+        no success for the phase `faults`, nor for a side, because a side exists only while its partition lasts.
+        """
+        is_about_fault = selection.phase == FAULTS or bool(selection.side)
         if is_about_fault and self.outlasted_fault:
             return False
-        return self.call.in_time
+        return self.call.is_in_time
 
 
 class Demand:
@@ -70,24 +82,27 @@ class Demand:
     def __init__(self, recording: Recording) -> None:
         self.phases = Phases.of(recording)
         self.is_weighted = recording.info.is_closed_loop
-        load = sorted(load_of(recording), key=lambda call: call.due_ns)
-        self.started_ns = _started_ns(load, self.phases)
+        """Whether the workload has no rate, so that operations weigh as much as they took."""
+        all_calls = sorted(workload_calls(recording), key=lambda call: call.due_ns)
+        self.started_ns = _end_of_startup_ns(all_calls, self.phases)
         """When the system had started. 0 if no operation failed before that."""
-        self.calls = [call for call in load if call.in_time or call.due_ns >= self.started_ns]
+        self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.started_ns]
         """The operations that count, in the order in which they were due."""
 
         self._slow_ns = _slow_latencies(self.calls, self.phases)
-        self._fault_starts = sorted(fault.start_ns for fault in self.phases.occurrences)
-        self._fault_ends = sorted(fault.end_ns for fault in self.phases.occurrences if fault.start_ns < fault.end_ns)
-        self._edges = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
+        """For each kind of operation, the latency above which an answer is slow."""
+        self._fault_starts = sorted(fault.start_ns for fault in self.phases.faults)
+        self._fault_ends = sorted(fault.end_ns for fault in self.phases.faults if fault.start_ns < fault.end_ns)
+        self._split_times = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
+        """The times at which a long operation is split, because its phase or side may change there."""
         self._slowest_in_fault = self._slowest_answers_in_faults()
 
         self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
-        self.by_slice = self._sliced()
+        self.by_slice = self._group_by_slice()
 
     def is_affected(self, call: Call) -> bool:
         """Return whether an operation got no answer in time, or a slow one."""
-        return not call.in_time or call.elapsed_ns > self._slow_ns[call.invoked.f]
+        return not call.is_in_time or call.elapsed_ns > self._slow_ns[call.invoked.f]
 
     def charged_at(self, call: Call) -> int:
         """Return the time at which an operation counts, which is normally when it was due.
@@ -102,51 +117,69 @@ class Demand:
         return call.due_ns if was_already_slow else fault_ns
 
     def _samples_of(self, call: Call) -> Iterator[Sample]:
-        """Yield one sample. Without a rate, an affected operation is split wherever a fault starts or ends."""
+        """Yield the samples of an operation. With a rate, there is exactly one.
+
+        Without a rate, an affected operation is split wherever a fault starts or ends, so that each phase gets its part
+        of a long hang. Of an operation with a normal latency, only the part before the first split counts.
+        """
         start_ns = self.charged_at(call)
         if not self.is_weighted:
-            yield self._sample(call, start_ns, 1)
+            yield self._make_sample(call, start_ns, weight=1)
             return
-        crossed = self._edges[bisect_right(self._edges, start_ns) : bisect_left(self._edges, call.ended_ns)]
-        for from_ns, until_ns in pairwise([start_ns, *crossed, call.ended_ns]):
-            if from_ns == start_ns or self.is_affected(call):
-                yield self._sample(call, from_ns, max(1, until_ns - from_ns))
 
-    def _sample(self, call: Call, time_ns: int, weight: int) -> Sample:
-        """Return the sample for the part of an operation that starts at `time_ns`, with its phase and side."""
+        first = bisect_right(self._split_times, start_ns)
+        stop = bisect_left(self._split_times, call.ended_ns)
+        for from_ns, until_ns in pairwise([start_ns, *self._split_times[first:stop], call.ended_ns]):
+            if from_ns == start_ns or self.is_affected(call):
+                # Even an operation that took no time needs a weight, or its slice could have a total of 0.
+                yield self._make_sample(call, from_ns, weight=max(1, until_ns - from_ns))
+
+    def _make_sample(self, call: Call, time_ns: int, weight: int) -> Sample:
+        """Return the sample for the part of an operation that starts at `time_ns`, with its phase and side.
+
+        The hard case is an operation that is due during a fault and answered after it. Suppose that a partition heals
+        at 5 s, that the node answered nothing during it, and that answers usually take 2 ms:
+
+        - Due at 4.5 s and answered at 5.001 s: it had to wait for the heal, so it is no success during the fault.
+        - Due at 4.999 s and answered at 5.001 s: it shows nothing about the fault, so it counts after the fault.
+        """
         counted_at_ns = time_ns
         outlasted_fault = False
-        end_ns = self._fault_end_after(time_ns)
-        if end_ns is not None and self._may_have_waited_for(call, end_ns):
+        fault_end_ns = self._fault_end_after(time_ns)
+        if fault_end_ns is not None and self._may_have_waited_for(call, fault_end_ns):
             if self.is_affected(call):
                 outlasted_fault = True
             else:
-                counted_at_ns = end_ns  # It was due so late that it says nothing about the fault.
-        phase = self.phases.phase(counted_at_ns)
-        side = self.phases.side(call.invoked.node, counted_at_ns)
-        return Sample(call, time_ns, weight, phase, side or "", outlasted_fault)
+                counted_at_ns = fault_end_ns
+
+        phase = self.phases.phase_at(counted_at_ns)
+        side = self.phases.side_at(call.invoked.node, counted_at_ns)
+        return Sample(call, time_ns, weight, phase=phase, side=side or "", outlasted_fault=outlasted_fault)
 
     def _may_have_waited_for(self, call: Call, fault_end_ns: int) -> bool:
-        """Return whether an answer came after a fault, and took far longer than any from that node during it."""
-        if not call.in_time or call.ended_ns < fault_end_ns:
+        """Return whether an answer came after a fault, and took far longer than any from that node during it.
+
+        If the node gave similar answers all through the fault, it was only slow, and did not need the fault to end.
+        """
+        if not call.is_in_time or call.ended_ns < fault_end_ns:
             return False
         return call.elapsed_ns > WAITED_FACTOR * self._slowest_in_fault[call.invoked.node, fault_end_ns]
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
-        return _next_after(self._fault_ends, time_ns) if self.phases.phase(time_ns) == FAULTS else None
+        return _next_after(self._fault_ends, time_ns) if self.phases.phase_at(time_ns) == FAULTS else None
 
     def _slowest_answers_in_faults(self) -> defaultdict[tuple[str, int], int]:
         """Return the highest latency of operations that began and ended during a fault, by node and fault's end."""
         slowest: defaultdict[tuple[str, int], int] = defaultdict(int)
         for call in self.calls:
             end_ns = self._fault_end_after(call.due_ns)
-            if end_ns is not None and call.in_time and call.ended_ns < end_ns:
+            if end_ns is not None and call.is_in_time and call.ended_ns < end_ns:
                 key = (call.invoked.node, end_ns)
                 slowest[key] = max(slowest[key], call.elapsed_ns)
         return slowest
 
-    def _sliced(self) -> dict[Slice, list[Sample]]:
+    def _group_by_slice(self) -> dict[Slice, list[Sample]]:
         """Return the samples of every slice that has some."""
         # Samples with the same narrowest slice lie in the same wider ones, so group them first.
         groups: defaultdict[tuple[Slice, bool], list[Sample]] = defaultdict(list)
@@ -154,11 +187,12 @@ class Demand:
             narrowest = Slice(sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node)
             is_in_grace = sample.time_ns >= self.phases.duration_ns
             groups[narrowest, is_in_grace].append(sample)
+
         slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
         for (narrowest, is_in_grace), samples in groups.items():
             phases = [narrowest.phase] if is_in_grace else [ALL, narrowest.phase]
-            for part in slices_of(phases, narrowest.side, narrowest.f, narrowest.node):
-                slices[part] += samples
+            for selection in slices_of(phases, narrowest.side, narrowest.f, narrowest.node):
+                slices[selection] += samples
         return dict(slices)
 
 
@@ -168,7 +202,7 @@ def demand_of(recording: Recording) -> Demand:
     return Demand(recording)
 
 
-def slices_of(phases: Sequence[str], side: str, f: str, node: str) -> list[Slice]:
+def slices_of(phases: Sequence[PhaseName], side: str, f: str, node: str) -> list[Slice]:
     """Return the slices that contain an operation, the widest first."""
     slices = []
     for phase in phases:
@@ -180,52 +214,14 @@ def slices_of(phases: Sequence[str], side: str, f: str, node: str) -> list[Slice
     return slices
 
 
-@dataclass(frozen=True)
-class Window:
-    """The availability in one stretch of the run. `share` is None if no operation was due."""
+def _end_of_startup_ns(calls: Sequence[Call], phases: Phases) -> int:
+    """Return until when failures are due to the start of the cluster: its first answer, or an earlier fault.
 
-    start_ns: int
-    end_ns: int
-    share: float | None
-
-
-def availability_windows(recording: Recording, count: int, side: str = "", node: str = "") -> list[Window]:
-    """Return the availability over time in `count` equal windows: of the whole system, one side or one node."""
-    demand = demand_of(recording)
-    run_ns = max(demand.phases.end_ns, 1)
-    edges = [number * run_ns // count for number in range(count + 1)]
-
-    due = [0] * count
-    available = [0] * count
-    for sample in demand.samples:
-        if side not in ("", sample.side) or node not in ("", sample.call.invoked.node):
-            continue
-        for number, weight in _weights_by_window(sample, edges):
-            due[number] += weight
-            if sample.is_available(Slice(sample.phase)):
-                available[number] += weight
-
-    windows = []
-    for number, (start_ns, end_ns) in enumerate(pairwise(edges)):
-        share = available[number] / due[number] if due[number] else None
-        windows.append(Window(start_ns, end_ns, share))
-    return windows
-
-
-def _weights_by_window(sample: Sample, edges: Sequence[int]) -> Iterator[tuple[int, int]]:
-    """Yield the number of each window that a sample overlaps, and how much of its weight lies there."""
-    until_ns = sample.time_ns + sample.weight
-    first = bisect_right(edges, sample.time_ns) - 1
-    stop = min(len(edges) - 1, bisect_left(edges, until_ns))
-    for number in range(first, stop):
-        yield number, min(until_ns, edges[number + 1]) - max(sample.time_ns, edges[number])
-
-
-def _started_ns(calls: Sequence[Call], phases: Phases) -> int:
-    """Return the time of the first answer or fault, if operations failed before it and it came soon enough."""
-    answered_ns = min((call.ended_ns for call in calls if call.in_time), default=phases.end_ns)
-    started_ns = min([answered_ns, *(fault.start_ns for fault in phases.occurrences)])
-    has_failures = any(not call.in_time and call.due_ns < started_ns for call in calls)
+    Return 0 if there is nothing to leave out, or if the start took longer than MAX_START_SHARE allows.
+    """
+    answered_ns = min((call.ended_ns for call in calls if call.is_in_time), default=phases.end_ns)
+    started_ns = min([answered_ns, *(fault.start_ns for fault in phases.faults)])
+    has_failures = any(not call.is_in_time and call.due_ns < started_ns for call in calls)
     return started_ns if has_failures and started_ns <= MAX_START_SHARE * phases.duration_ns else 0
 
 
@@ -233,14 +229,17 @@ def _slow_latencies(calls: Sequence[Call], phases: Phases) -> defaultdict[str, i
     """Return for each kind of operation the latency (ns) above which an answer is slow; 0 if none is known."""
     latencies: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
     for call in calls:
-        if call.in_time and FAULTS not in (phases.phase(call.due_ns), phases.phase(call.ended_ns)):
+        if call.is_in_time and FAULTS not in (phases.phase_at(call.due_ns), phases.phase_at(call.ended_ns)):
             latencies[call.invoked.f, call.invoked.node].append(call.elapsed_ns)
+
     slow_ns: defaultdict[str, int] = defaultdict(int)
-    for (f, _node), of_node in latencies.items():  # The slowest node counts: a follower has to ask its leader.
-        slow_ns[f] = max(slow_ns[f], SLOW_FACTOR * median_low(of_node))
+    # Healthy nodes differ: a follower has to ask its leader first. So the node with the highest median sets the limit.
+    for (f, _node), node_latencies in latencies.items():
+        slow_ns[f] = max(slow_ns[f], SLOW_FACTOR * median_low(node_latencies))
     return slow_ns
 
 
 def _next_after(times: Sequence[int], time_ns: int) -> int | None:
+    """Return the first of the sorted times that is later than `time_ns`, if any."""
     index = bisect_right(times, time_ns)
     return times[index] if index < len(times) else None

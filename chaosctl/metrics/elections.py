@@ -7,52 +7,63 @@ a leader that is partitioned off does not learn at once that the others have ele
 from dataclasses import replace
 from typing import ClassVar, NotRequired, TypedDict
 
-from chaosctl.history.leadership import LeaderTerm, known_until_ns, leaders_between
+from chaosctl.experiment.metric_needs import Feature, MetricNeed
+from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_counts_between
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.phases import ALL, Occurrence, Span
-from chaosctl.history.suspicions import overlaps
-from chaosctl.metrics.metric import PHASES, Observed, counts_by_phase
+from chaosctl.history.phases import ALL, FaultPeriod
+from chaosctl.history.spans import Span, intersect_spans, total_length_ns
+from chaosctl.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
+from chaosctl.units import NS_PER_S
 
 
 class Elections:
     """How often a node became leader."""
 
     unit: ClassVar[str] = "elections"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("leader",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase, from the start of the workload to the end of the grace period."""
         if observed.recording.info.leader_event is None:
             return []
-        times = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
-        return counts_by_phase(observed, times, samples=1)
+        elections_ns = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
+        return counts_by_phase(observed, elections_ns, samples=1)  # The run is the one sample, so 0 is a value too.
 
 
 class DualLeaderTime:
     """Time in which two or more nodes considered themselves the leader. Terms can make this harmless."""
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("leader",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the total per phase. `all` includes the grace period. A leader that cannot be asked is left out."""
         if observed.recording.info.leader_event is None:
             return []
-        run = (0, observed.phases.end_ns)
-        # A silent leader may or may not still lead. `confirmed` ends its term when it last was known to.
-        confirmed = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
+
+        whole_run = (0, observed.phases.end_ns)
+        # chaosctl polls a real server for its role. A leader that stops answering may still lead, or may have stepped
+        # down. So we measure twice: with terms that end when the answers stop, and with the full terms. We report the
+        # first time, which is certain. If the second is longer, the first is only a lower bound.
+        certain_terms = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
+        certain_spans = _dual_leader_spans(certain_terms, whole_run)
+        possible_spans = _dual_leader_spans(observed.terms, whole_run)
+
         values = []
         for phase in PHASES:
-            spans = [run] if phase == ALL else observed.phases.spans(phase)
-            if spans:
-                certain_ns = _dual_leader_ns(confirmed, run, spans)
-                possible_ns = _dual_leader_ns(observed.terms, run, spans)
-                extra = {"at_least": True} if certain_ns < possible_ns else {}
-                values.append(MeasuredValue(certain_ns / 1e9, 1, phase, extra=extra))
+            phase_spans = [whole_run] if phase == ALL else observed.phases.spans(phase)
+            if not phase_spans:
+                continue
+            certain_ns = total_length_ns(intersect_spans(certain_spans, phase_spans))
+            possible_ns = total_length_ns(intersect_spans(possible_spans, phase_spans))
+            value = MeasuredValue(certain_ns / NS_PER_S, samples=1, phase=phase)
+            if certain_ns < possible_ns:
+                value.mark_as_lower_bound()
+            values.append(value)
         return values
 
 
@@ -64,28 +75,28 @@ class LeaderConvergenceTime:
     """
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-    needs: ClassVar[tuple[str, ...]] = ("leader", "partition")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER, Feature.PARTITION)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no partition ended."""
         phases = observed.phases
-        healed = [fault for fault in phases.occurrences if fault.row.cuts and fault.end_ns < phases.end_ns]
-        if not healed or observed.recording.info.leader_event is None:
+        healed_partitions = [fault for fault in phases.faults if fault.row.cuts and fault.end_ns < phases.end_ns]
+        if not healed_partitions or observed.recording.info.leader_event is None:
             return []
-        convergences = [_convergence(observed, partition) for partition in healed]
+
+        convergences = [_convergence_after(observed, partition) for partition in healed_partitions]
         slowest = max(convergences, key=lambda convergence: convergence["seconds"])
-        value = MeasuredValue(slowest["seconds"], len(convergences), extra={"each": convergences})
+        value = MeasuredValue(slowest["seconds"], samples=len(convergences), extra={"each": convergences})
         if slowest.get("at_least"):
-            value.extra["at_least"] = True
+            value.mark_as_lower_bound()
         return [value]
 
 
-def _dual_leader_ns(terms: list[LeaderTerm], run: Span, spans: list[Span]) -> int:
-    """Return the time within `spans` in which more than one node led."""
-    dual = [(start, end) for start, end, leaders in leaders_between(terms, *run) if leaders > 1]
-    return sum(end - start for start, end in overlaps(dual, spans))
+def _dual_leader_spans(terms: list[LeaderTerm], within: Span) -> list[Span]:
+    """Return when more than one node led."""
+    return [(count.start_ns, count.end_ns) for count in leader_counts_between(terms, *within) if count.leaders > 1]
 
 
 class _Convergence(TypedDict):
@@ -98,21 +109,22 @@ class _Convergence(TypedDict):
     at_least: NotRequired[bool]
 
 
-def _convergence(observed: Observed, partition: Occurrence) -> _Convergence:
+def _convergence_after(observed: Observed, partition: FaultPeriod) -> _Convergence:
     """Return how long after a partition one leader remained, which one, and which nodes stepped down."""
     terms = observed.terms
     healed_ns = partition.end_ns
     until_ns = _next_disruption_ns(observed, healed_ns)
-    spans = leaders_between(terms, healed_ns, until_ns)
-    converged_ns = max((end for _, end, leaders in spans if leaders != 1), default=healed_ns)
+    counts = leader_counts_between(terms, healed_ns, until_ns)
+    # One leader may be followed by two again. The nodes have converged when the last time with two or none ends.
+    converged_ns = max((count.end_ns for count in counts if count.leaders != 1), default=healed_ns)
 
     stepped_down = {term.node for term in terms if term.is_over and healed_ns < term.end_ns <= converged_ns}
     entry = _Convergence(
         fault=partition.row.name,
-        seconds=(converged_ns - healed_ns) / 1e9,
+        seconds=(converged_ns - healed_ns) / NS_PER_S,
         stepped_down=sorted(stepped_down),
     )
-    if converged_ns == until_ns:
+    if converged_ns == until_ns:  # They had not converged when we stopped looking.
         entry["at_least"] = True
     else:
         entry["leader"] = next(term.node for term in terms if term.start_ns <= converged_ns < term.end_ns)
@@ -122,11 +134,12 @@ def _convergence(observed: Observed, partition: Occurrence) -> _Convergence:
 def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:
     """Return from when a healed partition is no longer the cause of changes in leadership.
 
-    That is the next partition, the next fault that starts under a single leader, or the end of the run.
+    That is the next partition, the next fault that starts under a single leader, or the end of the run. Another
+    fault that starts under two leaders or none does not count, because the nodes are still recovering from this one.
     """
     until_ns = observed.phases.end_ns
-    for fault in observed.phases.occurrences:
-        leaders = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
-        if fault.start_ns > healed_ns and (fault.row.cuts or leaders == 1):
+    for fault in observed.phases.faults:
+        leader_count = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
+        if fault.start_ns > healed_ns and (fault.row.cuts or leader_count == 1):
             until_ns = min(until_ns, fault.start_ns)
     return until_ns

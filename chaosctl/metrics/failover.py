@@ -1,23 +1,30 @@
-"""How fast nodes detect a failure and replace a leader, and how often they suspect a node that is running.
+"""How fast nodes detect a failure and replace their leader.
 
-Each change of leader is charged to one fault at most. The metrics of failure detectors follow Chen, Toueg and Aguilera,
-"On the Quality of Service of Failure Detectors" (2002). To suspect a paused or partitioned node is a mistake there.
+    fault hits the leader      first suspicion or election      new leader
+    |───── detect-time ────────|                                |
+    |───── takeover-time ───────────────────────────────────────|
 
-A fault *hits* a leader if it targets it or leaves it without a majority. A *term* is the time in which one node led.
-A *monitor* is a node that watches others, and *suspects* those that it believes to have crashed.
+A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or leaves it without a
+majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
+
+`detect-time` also covers failure detectors, which have no leader. Each *monitor* watches other nodes, and the time runs
+from a node's crash until the monitor suspects it.
 """
 
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
+from chaosctl.experiment.metric_needs import AnyOf, Feature, MetricNeed
 from chaosctl.history.event_types.elections import Suspected
 from chaosctl.history.events import events_of
 from chaosctl.history.leadership import LeaderTerm, leader_at
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.phases import Occurrence
+from chaosctl.history.phases import FaultPeriod
 from chaosctl.history.records import FaultRow
-from chaosctl.history.suspicions import overlaps, watches_of
-from chaosctl.metrics.metric import PHASES, Interval, Observed, longest
+from chaosctl.history.spans import intersect_spans
+from chaosctl.history.suspicions import watches_of
+from chaosctl.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.units import NS_PER_S
 
 SILENCING_FAULTS = ("crash", "pause", "partition")
 """The kinds of fault that stop all of a leader's heartbeats."""
@@ -31,16 +38,17 @@ class DetectTime:
     """
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-    needs: ClassVar[tuple[str, ...]] = ("fault", "event:suspected|event:election_started")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.FAULT, AnyOf(events=("suspected", "election_started")))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
-        if crashes := list(_crash_detections(observed)):
-            mean_s = sum(crash.seconds for crash in crashes) / len(crashes)
-            return [longest(crashes, mean_s=mean_s)]
-        return _slowest(list(_leader_detections(observed)))
+        detections = list(_crash_detections(observed))
+        if detections:  # The nodes are failure detectors.
+            mean_s = sum(detection.seconds for detection in detections) / len(detections)
+            return [longest_duration(detections, mean_s=mean_s)]
+        return _longest_reaction(list(_leader_detections(observed)))
 
 
 class TakeoverTime:
@@ -51,52 +59,20 @@ class TakeoverTime:
     """
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-    needs: ClassVar[tuple[str, ...]] = ("leader", "fault")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER, Feature.FAULT)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
-        takeovers = [_takeover(observed, term, faults) for term, faults in _faults_by_term(observed)]
-        return _slowest([takeover for takeover in takeovers if takeover is not None])
-
-
-class MistakeRate:
-    """How often per second a monitor wrongly starts to suspect a running node (1 / T_MR). Mean over all pairs."""
-
-    unit: ClassVar[str] = "1/s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("pattern", "workload:suspects")
-
-    def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return a rate per phase; nothing without monitors."""
-        return [
-            MeasuredValue(sums.mistakes * 1e9 / sums.watched_ns, 1, sums.phase, extra={"mistakes": sums.mistakes})
-            for sums in _accuracies(observed)
-        ]
-
-
-class QueryAccuracy:
-    """Share of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
-
-    The mean duration of a mistake (T_M) is (1 - `query-accuracy`) / `mistake-rate`.
-    """
-
-    unit: ClassVar[str] = "share"
-    better: ClassVar[str] = "higher"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("pattern", "workload:suspects")
-
-    def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return a share per phase; nothing without monitors."""
-        return [MeasuredValue(1 - sums.wrong_ns / sums.watched_ns, 1, sums.phase) for sums in _accuracies(observed)]
+        takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
+        return _longest_reaction([takeover for takeover in takeovers if takeover is not None])
 
 
 class _Reaction(NamedTuple):
     """A fault, and the time from its start until it was detected or a node took over."""
 
-    fault: Occurrence
+    fault: FaultPeriod
     interval: Interval
 
 
@@ -105,71 +81,84 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
     elections_ns = [row.time for row in observed.events("became_candidate", "election_started")]
     suspicions = events_of(observed.recording, Suspected)
     for term, faults in _faults_by_term(observed):
-        takeover = _takeover(observed, term, faults)
-        times = elections_ns + [event.time for event in suspicions if event.of == term.node]
+        takeover = _takeover_after(observed, term, faults)
+        reactions_ns = elections_ns + [event.time for event in suspicions if event.of == term.node]
         for fault in faults:
             if takeover is not None and takeover.fault is fault:
                 until_ns = takeover.interval.end_ns
-            else:  # A fault that the leader survived can be detected only while it is the latest one and active.
+            else:
+                # The leader survived this fault. A reaction after its end, or after the start of the next fault,
+                # probably has another cause.
                 later_starts = [other.start_ns for other in faults if other.start_ns > fault.start_ns]
                 until_ns = min([fault.end_ns, *later_starts])
-            if detected := [time for time in times if fault.start_ns < time <= until_ns]:
-                yield _Reaction(fault, Interval(fault.start_ns, min(detected)))
+            detections_ns = [time_ns for time_ns in reactions_ns if fault.start_ns < time_ns <= until_ns]
+            if detections_ns:
+                yield _Reaction(fault, Interval(fault.start_ns, min(detections_ns)))
 
 
-def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Occurrence]]]:
+def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[FaultPeriod]]]:
     """Yield each term whose leader was hit by faults, with these faults in order."""
     nodes = observed.recording.info.nodes
-    faults = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.occurrences]
+    faults_with_terms = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.faults]
     for term in observed.terms:
-        during_term = [fault for fault, current_term in faults if current_term is term]
-        hits = [fault for fault in during_term if _hits(fault.row, term.node, nodes)]
-        if hits:
-            yield term, hits
+        during_term = [fault for fault, current_term in faults_with_terms if current_term is term]
+        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term.node, nodes)]
+        if hitting_faults:
+            yield term, hitting_faults
 
 
-def _hits(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
+def _hits_leader(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
     """Return whether a fault targets the leader, or leaves it without a majority."""
-    if row.cuts:
-        unreachable = {node for cut in row.cuts if leader in cut for node in cut if node != leader}
-    elif row.groups:
-        unreachable = {node for group in row.groups if leader not in group for node in group}
+    if row.cuts:  # A partition, given as its blocked links. A link that is blocked in either direction is useless.
+        leader_links = [link for link in row.cuts if leader in link]
+        unreachable = set().union(*leader_links) - {leader}
+    elif row.groups:  # A partition, given as the groups of nodes that still reach each other.
+        other_groups = [group for group in row.groups if leader not in group]
+        unreachable = set().union(*other_groups)
     else:
         return leader in row.targets
-    reachable = len(nodes) - len(unreachable.intersection(nodes))
-    return 2 * reachable <= len(nodes)
+    reachable_count = len(nodes) - len(unreachable.intersection(nodes))
+    return 2 * reachable_count <= len(nodes)
 
 
-def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) -> _Reaction | None:
+def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
     """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
-    later_starts = [other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns]
-    if not later_starts and not term.is_over:
-        return None
-    cause = _fault_that_ended_term(observed, faults, ended_ns=min([term.end_ns, *later_starts]))
+    later_terms_ns = [other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns]
+    if not later_terms_ns and not term.is_over:
+        return None  # The leader survived all faults.
+    # A leader that is cut off may not notice that it was replaced. For us, its term ends when the next one starts.
+    cause = _fault_that_ended_term(observed, faults, ended_ns=min([term.end_ns, *later_terms_ns]))
     if cause is None:
         return None
-    next_leader_ns = min(later_starts, default=None)
+    next_leader_ns = min(later_terms_ns, default=None)
     return _Reaction(cause, observed.interval(cause.start_ns, next_leader_ns))
 
 
-def _fault_that_ended_term(observed: Observed, faults: list[Occurrence], ended_ns: int) -> Occurrence | None:
-    """Return which of the faults that hit a leader explains the end of its term, if any."""
-    started = [fault for fault in faults if fault.start_ns <= ended_ns]
-    active = [fault for fault in started if ended_ns <= fault.end_ns]
-    for fault in active:
+def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_ns: int) -> FaultPeriod | None:
+    """Return which of the faults that hit a leader explains the end of its term, if any.
+
+    The recording does not say why a term ended, so we take the most likely cause, in this order:
+
+    1. The earliest fault that silenced the leader and was still active.
+    2. The latest fault, even if it ended up to one client timeout ago, because an election that it set off takes time.
+       It does not count if another fault has started since its end.
+    3. The latest fault that was still active, such as a long delay of messages.
+    """
+    started_faults = [fault for fault in faults if fault.start_ns <= ended_ns]
+    active_faults = [fault for fault in started_faults if ended_ns <= fault.end_ns]
+    for fault in active_faults:
         if fault.row.kind in SILENCING_FAULTS:
             return fault
 
-    # The latest fault counts even if it has just ended: an election that it set off may finish later.
-    latest = started[-1]
-    is_recent = ended_ns <= latest.end_ns + observed.recording.info.timeout * 1e9
-    is_superseded = any(latest.end_ns < other.start_ns <= ended_ns for other in observed.phases.occurrences)
+    latest_fault = started_faults[-1]
+    is_recent = ended_ns <= latest_fault.end_ns + observed.recording.info.timeout * NS_PER_S
+    is_superseded = any(latest_fault.end_ns < other.start_ns <= ended_ns for other in observed.phases.faults)
     if is_recent and not is_superseded:
-        return latest
-    return active[-1] if active else None
+        return latest_fault
+    return active_faults[-1] if active_faults else None
 
 
-def _slowest(reactions: list[_Reaction]) -> list[MeasuredValue]:
+def _longest_reaction(reactions: list[_Reaction]) -> list[MeasuredValue]:
     """Return the longest reaction time, with all reactions in `extra.each`."""
     if not reactions:
         return []
@@ -179,39 +168,19 @@ def _slowest(reactions: list[_Reaction]) -> list[MeasuredValue]:
         if interval.is_open:
             entry["at_least"] = True
         entries.append(entry)
-    return [longest([reaction.interval for reaction in reactions], each=entries)]
+    return [longest_duration([reaction.interval for reaction in reactions], each=entries)]
 
 
 def _crash_detections(observed: Observed) -> Iterator[Interval]:
-    """Yield how long each monitor took for each crash, except where the node restarted first."""
+    """Yield how long each failure detector took for each crash, except where the node restarted first."""
     for watch in watches_of(observed.recording):
-        fully_watched = [span for span in watch.down if overlaps([span], watch.watching) == [span]]
+        # A monitor that was itself down for a part of the time had no fair chance to detect the crash.
+        fully_watched = [span for span in watch.down if intersect_spans([span], watch.watching) == [span]]
         for down_ns, up_ns in fully_watched:
+            # Only the suspicion that lasts until the restart counts. An earlier one was withdrawn.
             since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
             if since_ns is not None:
                 yield observed.interval(down_ns, since_ns)
             elif up_ns >= observed.phases.duration_ns:
+                # The node stayed down for the rest of the experiment's duration, and the monitor never noticed.
                 yield Interval(down_ns, up_ns, is_open=True)
-
-
-class _Accuracy(NamedTuple):
-    """Sums over all pairs of a monitor and a node, for the time in which both were running."""
-
-    phase: str
-    watched_ns: int
-    wrong_ns: int
-    mistakes: int
-
-
-def _accuracies(observed: Observed) -> Iterator[_Accuracy]:
-    """Yield the sums of each phase in which a monitor watched a running node."""
-    watches = watches_of(observed.recording)
-    for phase in PHASES:
-        watched_ns = wrong_ns = mistakes = 0
-        for watch in watches:
-            running = [part for span in observed.phases.spans(phase) for part in watch.both_running(span)]
-            watched_ns += sum(end - start for start, end in running)
-            wrong_ns += sum(end - start for start, end in overlaps(watch.suspecting, running))
-            mistakes += sum(start <= since < end for since, _ in watch.suspecting for start, end in running)
-        if watched_ns:
-            yield _Accuracy(phase, watched_ns, wrong_ns, mistakes)

@@ -8,24 +8,25 @@ M. Kleppmann, "How to do distributed locking" (2016).
 
 from typing import ClassVar
 
+from chaosctl.experiment.metric_needs import AnyOf, MetricNeed
 from chaosctl.history.event_types.elections import WorkWritten
 from chaosctl.history.events import events_of
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.metrics.metric import Observed, counts_by_phase
+from chaosctl.metrics.metric import Dimension, Direction, Observed, counts_by_phase
 
 
 class FencedWrites:
     """Writes of old leaders that the resource refused."""
 
     unit: ClassVar[str] = "writes"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("workload:fenced-work", "event:fenced")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("fenced",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no write reached the resource."""
         times_ns = [event.time for event in observed.events("fenced")]
-        return counts_by_phase(observed, times_ns, len(observed.events("written", "fenced")))
+        return counts_by_phase(observed, times_ns, samples=len(observed.events("written", "fenced")))
 
 
 class DamagingWrites:
@@ -33,17 +34,18 @@ class DamagingWrites:
 
     depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "writes"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("workload:fenced-work", "event:written")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("written",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return per phase how many writes followed one with a higher fencing token."""
+        # `position` is the order in which the resource itself applied the writes.
         writes = sorted(events_of(observed.recording, WorkWritten), key=lambda event: event.position)
-        highest = 0
-        times_ns = []
+        highest_token = 0
+        damaging_ns = []
         for write in writes:
-            if write.token < highest:
-                times_ns.append(write.time)
-            highest = max(highest, write.token)
-        return counts_by_phase(observed, times_ns, len(writes))
+            if write.token < highest_token:
+                damaging_ns.append(write.time)
+            highest_token = max(highest_token, write.token)
+        return counts_by_phase(observed, damaging_ns, samples=len(writes))

@@ -4,19 +4,26 @@ An outage of a group of operations starts when the first one is due that fails o
 answer. Each kind of operation and each side of each partition is a group of its own. Otherwise reads that work would
 hide writes that do not, and one side would hide the other.
 
-`demand.py` defines when an operation is *due* or *affected*, and what a *slice* is.
+A recovery starts when a fault ends. It lasts until the last operation is due that fails before the next fault.
+
+An operation is *due* when the workload's schedule says to send it. It is *affected* if it got no answer in time, or a
+slow one. A *slice* selects operations by phase, side, kind and node. `demand.py` has the exact rules.
 """
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 from typing import ClassVar, NamedTuple
 
+from chaosctl.experiment.metric_needs import Feature, MetricNeed
 from chaosctl.history.calls import Call
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.phases import ALL, BEFORE, Phases, Side, Span
+from chaosctl.history.phases import ALL, BEFORE, Phases, Side
+from chaosctl.history.spans import Span
 from chaosctl.metrics.demand import Demand, Slice, demand_of
-from chaosctl.metrics.metric import Observed
+from chaosctl.metrics.metric import Dimension, Direction, Observed
+from chaosctl.units import NS_PER_S
 
 
 class LongestUnavailability:
@@ -27,21 +34,25 @@ class LongestUnavailability:
     """
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest outage of each slice. `extra` says when the overall one ended."""
         demand = demand_of(observed.recording)
         outages = _outages_by_slice(demand)
         values = []
-        for part, samples in demand.by_slice.items():
-            spans = outages[part._replace(phase=ALL)]
-            if part.phase != ALL:
-                spans = _clipped(spans, demand.phases.spans(part.phase))
+        for selection, samples in demand.by_slice.items():
+            spans = outages[selection._replace(phase=ALL)]
+            if selection.phase != ALL:
+                spans = _clip(spans, demand.phases.spans(selection.phase))
             start_ns, end_ns = max(spans, key=lambda span: span[1] - span[0], default=(0, 0))
-            extra = {"end_ns": end_ns} if part == Slice() and spans else {}
-            values.append(MeasuredValue((end_ns - start_ns) / 1e9, len(samples), *part, extra))
+
+            value = selection.measured_value((end_ns - start_ns) / NS_PER_S, samples=len(samples))
+            is_overall = selection == Slice()
+            if is_overall and spans:
+                value.extra["end_ns"] = end_ns
+            values.append(value)
         return values
 
 
@@ -53,16 +64,16 @@ class RecoveryTime:
     """
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-    needs: ClassVar[tuple[str, ...]] = ("fault",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.FAULT,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; no value without faults."""
         demand = demand_of(observed.recording)
         faults = demand.phases.fault_spans
-        all_groups = _by_operation_and_node(demand.calls)
-        groups = [calls for (f, node), calls in all_groups.items() if _serves(demand, f, node)]
+        all_groups = _group_by_operation_and_node(demand.calls)
+        groups = [calls for (f, node), calls in all_groups.items() if _served_before_faults(demand, f, node)]
         if not faults or not groups:
             return []
 
@@ -70,30 +81,38 @@ class RecoveryTime:
         ends_ns = [end_ns for _, end_ns in faults]
         recoveries = []
         for end_ns, next_start_ns in zip(ends_ns, [*starts_ns[1:], None], strict=True):
-            recoveries += [_recovery(demand, calls, end_ns, next_start_ns) for calls in groups]
+            recoveries += [_measure_recovery(demand, calls, end_ns, next_start_ns) for calls in groups]
 
         longest_ns = max(recovery.length_ns for recovery in recoveries)
-        value = MeasuredValue(longest_ns / 1e9, samples=len(faults))
-        is_unobserved = demand.calls[-1].due_ns < ends_ns[-1]
+        value = MeasuredValue(longest_ns / NS_PER_S, samples=len(faults))
+        is_unobserved = demand.calls[-1].due_ns < ends_ns[-1]  # No operation tested the system after the last fault.
         if is_unobserved or not all(recovery.is_over for recovery in recoveries):
-            value.extra["at_least"] = True
+            value.mark_as_lower_bound()
         return [value]
 
 
+# Outages.
+
+
 def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
-    """Return the outages of the whole run by operation, side and node. A wider slice has those of its groups."""
+    """Return the outages of the whole run by operation, side and node.
+
+    A slice for all kinds of operation has the outages of each kind. The whole system also has the outages of each side,
+    but not those of single nodes, because other nodes may have answered meanwhile.
+    """
     outages: defaultdict[Slice, list[Span]] = defaultdict(list)
-    by_node = _by_operation_and_node(demand.calls)
-    for (f, node), calls in by_node.items():
-        outages[Slice(f=f, node=node)] = _outages(demand, calls)
+    groups = _group_by_operation_and_node(demand.calls)
+    for (f, node), calls in groups.items():
+        outages[Slice(f=f, node=node)] = _find_outages(demand, calls)
         outages[Slice(node=node)] += outages[Slice(f=f, node=node)]
 
-    for f in dict.fromkeys(f for f, _ in by_node):
+    operations = dict.fromkeys(f for f, _node in groups)  # An ordered set.
+    for f in operations:
         calls = [call for call in demand.calls if call.invoked.f == f]
-        outages[Slice(f=f)] = _outages(demand, calls)
+        outages[Slice(f=f)] = _find_outages(demand, calls)
         for side, side_outages in _outages_by_side(demand, calls):
-            for part in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
-                outages[part] += side_outages
+            for selection in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
+                outages[selection] += side_outages
         outages[Slice()] += outages[Slice(f=f)]
     return outages
 
@@ -104,11 +123,11 @@ def _outages_by_side(demand: Demand, calls: Sequence[Call]) -> Iterator[tuple[Si
     for side in demand.phases.sides:
         if side.nodes not in outages_by_nodes:
             side_calls = [call for call in calls if call.invoked.node in side.nodes]
-            outages_by_nodes[side.nodes] = _outages(demand, side_calls)
-        yield side, _caused_by(side, outages_by_nodes[side.nodes], demand.phases)
+            outages_by_nodes[side.nodes] = _find_outages(demand, side_calls)
+        yield side, _outages_caused_by(side, outages_by_nodes[side.nodes], demand.phases)
 
 
-def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
+def _find_outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
     """Return the outages of one group, whose operations are in the order in which they were due.
 
     The answers cut the run into gaps. Each gap has at most one outage: from its first affected operation to its end.
@@ -118,26 +137,44 @@ def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
         outage              [---------------]
     """
     answers_ns = sorted(call.ended_ns for call in calls if call.is_answered)
-    gave_up_ns = max((call.ended_ns for call in calls), default=0)
-    ends_ns = [*answers_ns, min(gave_up_ns, demand.phases.end_ns)]
+    # Gap number i ends with answer number i. The last gap ends when the last operation or the run does.
+    last_call_end_ns = max((call.ended_ns for call in calls), default=0)
+    gap_ends_ns = [*answers_ns, min(last_call_end_ns, demand.phases.end_ns)]
 
-    starts_by_end: dict[int, int] = {}
+    starts_by_end: dict[int, int] = {}  # For the end of each gap, the start of its outage.
     for call in filter(demand.is_affected, calls):
-        due_ns = max(demand.charged_at(call), demand.started_ns)
-        next_answer = bisect_right(answers_ns, due_ns)
-        if due_ns < call.ended_ns or not call.is_answered:
-            starts_by_end.setdefault(ends_ns[next_answer], due_ns)
-        if demand.is_weighted:  # Without a rate, no later operation marks the outage if all clients are blocked.
-            for index in range(next_answer, bisect_left(answers_ns, call.ended_ns)):
-                starts_by_end[ends_ns[index + 1]] = answers_ns[index]
+        waiting_since_ns = max(demand.charged_at(call), demand.started_ns)
+        first_gap = bisect_right(answers_ns, waiting_since_ns)
+        had_to_wait = waiting_since_ns < call.ended_ns or not call.is_answered
+        if had_to_wait and gap_ends_ns[first_gap] not in starts_by_end:
+            starts_by_end[gap_ends_ns[first_gap]] = waiting_since_ns
+
+        if demand.is_weighted:
+            # The workload has no rate, so a client sends its next operation only after an answer. If all clients hang,
+            # no new operation becomes due to mark the later gaps. So each later gap in which this operation still waits
+            # is an outage from its very start.
+            last_gap = bisect_left(answers_ns, call.ended_ns)
+            for gap in range(first_gap + 1, last_gap + 1):
+                starts_by_end[gap_ends_ns[gap]] = answers_ns[gap - 1]
     return [(start_ns, end_ns) for end_ns, start_ns in starts_by_end.items() if start_ns < end_ns]
 
 
-def _caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
-    """Return the outages of a side. One that began in its partition counts beyond the heal, up to the next one."""
-    next_ns = min((other.start_ns for other in phases.sides if other.start_ns >= side.end_ns), default=phases.end_ns)
-    begun = [(start, min(end, next_ns)) for start, end in outages if side.start_ns <= start < side.end_ns]
-    return begun + _clipped(outages, [(side.start_ns, side.end_ns)])
+def _outages_caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
+    """Select from the outages of a side's nodes those that belong to its partition.
+
+    An outage that began during the partition counts even after the partition heals, until the next partition starts.
+    Of an earlier outage, only the part during the partition counts. The result may overlap: only its longest is used.
+    """
+    next_partition_ns = min(
+        (other.start_ns for other in phases.sides if other.start_ns >= side.end_ns), default=phases.end_ns
+    )
+    begun_in_partition = [
+        (start, min(end, next_partition_ns)) for start, end in outages if side.start_ns <= start < side.end_ns
+    ]
+    return begun_in_partition + _clip(outages, [(side.start_ns, side.end_ns)])
+
+
+# Recoveries.
 
 
 class _Recovery(NamedTuple):
@@ -147,36 +184,44 @@ class _Recovery(NamedTuple):
     is_over: bool
 
 
-def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> _Recovery:
-    """Return for how long (ns) one operation at one node was affected after a fault, and whether that ended."""
+def _measure_recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> _Recovery:
+    """Return for how long one kind of operation at one node was affected after a fault, and whether that ended."""
+    # `until_ns` is exclusive. After the last fault, the + 1 includes an operation that is due just as the run ends.
     until_ns = demand.phases.end_ns + 1 if next_fault_ns is None else next_fault_ns
-    first = bisect_left(calls, fault_end_ns, key=lambda call: call.due_ns)
+    start = bisect_left(calls, fault_end_ns, key=lambda call: call.due_ns)
     stop = bisect_left(calls, until_ns, key=lambda call: call.due_ns)
-    after = [call for call in calls[first:stop] if demand.charged_at(call) < until_ns]
+    # An operation that the next fault caught under way counts for that fault, and not for this recovery.
+    later_calls = [call for call in calls[start:stop] if demand.charged_at(call) < until_ns]
 
-    failed = [call for call in after if not call.in_time]
-    recovered_ns = failed[-1].due_ns if failed else fault_end_ns
-    # A node that is still starting lets operations wait: it has recovered with its first answer.
-    answered = next((call for call in after if call.in_time and call.due_ns >= recovered_ns), None)
-    if answered is not None and demand.is_affected(answered):
-        recovered_ns = min(answered.ended_ns, until_ns)
-    return _Recovery(recovered_ns - fault_end_ns, is_over=answered is not None or not failed)
+    failures = [call for call in later_calls if not call.is_in_time]
+    recovered_ns = failures[-1].due_ns if failures else fault_end_ns
+    # A node that is still starting may let operations wait instead of failing them. So if the first success was slow,
+    # the node has recovered only when that answer arrives.
+    first_success = next((call for call in later_calls if call.is_in_time and call.due_ns >= recovered_ns), None)
+    if first_success is not None and demand.is_affected(first_success):
+        recovered_ns = min(first_success.ended_ns, until_ns)
+    return _Recovery(recovered_ns - fault_end_ns, is_over=first_success is not None or not failures)
 
 
-def _serves(demand: Demand, f: str, node: str) -> bool:
+def _served_before_faults(demand: Demand, f: str, node: str) -> bool:
     """Return False if the node failed every such operation before the first fault."""
-    before = demand.by_slice.get(Slice(BEFORE, f=f, node=node))
-    return not before or any(sample.call.in_time for sample in before)
+    samples = demand.by_slice.get(Slice(BEFORE, f=f, node=node))
+    return not samples or any(sample.call.is_in_time for sample in samples)
 
 
-def _by_operation_and_node(calls: Iterable[Call]) -> dict[tuple[str, str], list[Call]]:
+def _group_by_operation_and_node(calls: Iterable[Call]) -> dict[tuple[str, str], list[Call]]:
     groups: dict[tuple[str, str], list[Call]] = {}
     for call in calls:
         groups.setdefault((call.invoked.f, call.invoked.node), []).append(call)
     return groups
 
 
-def _clipped(outages: Iterable[Span], spans: Sequence[Span]) -> list[Span]:
-    """Return the parts of the outages that lie within the spans."""
-    parts = ((max(start, first), min(end, last)) for start, end in outages for first, last in spans)
-    return [(start_ns, end_ns) for start_ns, end_ns in parts if start_ns < end_ns]
+def _clip(outages: Iterable[Span], spans: Sequence[Span]) -> list[Span]:
+    """Return the parts of the outages that lie within the spans, in the order of the outages."""
+    parts = []
+    for (outage_start_ns, outage_end_ns), (span_start_ns, span_end_ns) in product(outages, spans):
+        start_ns = max(outage_start_ns, span_start_ns)
+        end_ns = min(outage_end_ns, span_end_ns)
+        if start_ns < end_ns:
+            parts.append((start_ns, end_ns))
+    return parts

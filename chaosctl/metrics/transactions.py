@@ -1,5 +1,7 @@
 """Distributed transactions: how long participants were blocked, what was aborted, and which reads saw partial work.
 
+In two-phase commit, a participant that has *prepared* its part must wait for the decision. Until then it is *in doubt*.
+
 Fractured reads are defined in Bailis et al., "Scalable Atomic Visibility with RAMP Transactions" (2014), section 3.1.
 Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995).
 
@@ -13,17 +15,29 @@ from collections.abc import Callable, Iterator
 from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
-from chaosctl.history.calls import Call, answered
+from chaosctl.experiment.metric_needs import AnyOf, MetricNeed
+from chaosctl.history.calls import Call, successful_calls
 from chaosctl.history.event_types.transactions import Committed, Decided, HeuristicDecision, Presumed, StepRefused
 from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.transactions import transactions_of
-from chaosctl.metrics.metric import PHASES, Interval, Observed, longest, shares_by_phase
+from chaosctl.history.spans import Span
+from chaosctl.history.transactions import transactions_of, transfer_id_of
+from chaosctl.metrics.metric import (
+    PHASES,
+    Dimension,
+    Direction,
+    Interval,
+    Observation,
+    Observed,
+    longest_duration,
+    shares_by_phase,
+)
+from chaosctl.units import NS_PER_S
 
-NO_CAUSE = "untold"
+UNKNOWN_CAUSE = "untold"
 """The cause of an abort for which the node reported none."""
 
-CAUSES = (
+ABORT_CAUSES = (
     "business-refusal",
     "lock-timeout",
     "participant-timeout",
@@ -32,7 +46,7 @@ CAUSES = (
     "check-back",
     "coordinator-recovery",
     "heuristic-decision",
-    NO_CAUSE,
+    UNKNOWN_CAUSE,
 )
 
 
@@ -44,9 +58,9 @@ class InDoubtTime:
     """
 
     unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("node",)
-    needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("node",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time overall and per node; nothing if no transaction was prepared."""
@@ -55,15 +69,15 @@ class InDoubtTime:
             for node, branch in transaction.branches.items():
                 if branch.doubt is None:
                     continue
-                prepared, ended = branch.doubt
-                doubt = observed.interval(prepared.time, ended.time if ended else None)
+                prepare, outcome = branch.doubt
+                doubt = observed.interval(prepare.time, outcome.time if outcome else None)
                 doubts_by_node[node].append(doubt)
                 doubts_by_node[""].append(doubt)  # All nodes together.
 
         values = []
         for node, doubts in sorted(doubts_by_node.items()):
             total_ns = sum(doubt.end_ns - doubt.start_ns for doubt in doubts)
-            values.append(longest(doubts, node=node, total=total_ns / 1e9))
+            values.append(longest_duration(doubts, node=node, total=total_ns / NS_PER_S))
         return values
 
 
@@ -77,25 +91,28 @@ class AbortRate:
     operator). Transfers that an outbox's receiver refused count too.
     """
 
-    types: ClassVar[tuple[str, ...]] = CAUSES
+    types: ClassVar[tuple[str, ...]] = ABORT_CAUSES
     unit: ClassVar[str] = "share"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("event:decided",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("decided",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with decisions, and one for each cause that occurred."""
-        decisions = _decisions(observed)
-        causes = sorted({decision.cause for decision in decisions} - {""})
+        decisions = _first_decisions(observed)
+        causes = sorted({decision.abort_cause for decision in decisions if decision.abort_cause is not None})
+
         values = []
         for phase in PHASES:
-            counts = Counter(cause for time_ns, cause in decisions if phase in observed.phases_at(time_ns))
-            if total := counts.total():
-                aborted = sum(counts[cause] for cause in causes)
-                values.append(MeasuredValue(aborted / total, total, phase))
-                for cause in causes:
-                    extra = {"type": cause, "transactions": counts[cause]}
-                    values.append(MeasuredValue(counts[cause] / total, total, phase, extra=extra))
+            in_phase = [decision for decision in decisions if phase in observed.phases_at(decision.time_ns)]
+            if not in_phase:
+                continue
+            total = len(in_phase)
+            aborts = Counter(decision.abort_cause for decision in in_phase if decision.abort_cause is not None)
+            values.append(MeasuredValue(aborts.total() / total, samples=total, phase=phase))
+            for cause in causes:
+                extra = {"type": cause, "transactions": aborts[cause]}
+                values.append(MeasuredValue(aborts[cause] / total, samples=total, phase=phase, extra=extra))
         return values
 
 
@@ -103,13 +120,13 @@ class FracturedReads:
     """Share of audits that saw a part of a transfer without another part."""
 
     unit: ClassVar[str] = "share"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""
-        return _audits_before(observed, lambda transfer: transfer.partial.end_ns)
+        return _share_of_audits_after_commit(observed, until=lambda transfer: transfer.partial.end_ns)
 
 
 class DirtyReads:
@@ -117,13 +134,13 @@ class DirtyReads:
 
     depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "share"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""
-        return _audits_before(observed, lambda transfer: transfer.undone_ns)
+        return _share_of_audits_after_commit(observed, until=lambda transfer: transfer.undone_ns)
 
 
 class Transfer(NamedTuple):
@@ -132,68 +149,91 @@ class Transfer(NamedTuple):
     commits: list[Committed]
     partial: Interval
     undone_ns: int | None
+    """When its compensation first committed; None if it has none."""
 
 
 def transfers_of(observed: Observed) -> Iterator[Transfer]:
     """Yield each transfer that a node committed. The compensation of `g` is the transaction `g/back`."""
     transactions = transactions_of(observed.recording)
     for gid, transaction in transactions.items():
-        commits = transaction.all(Committed)
-        if "/" in gid or not commits:
+        commits = transaction.events_of_type(Committed)
+        is_compensation_or_repair = transfer_id_of(gid) != gid
+        if is_compensation_or_repair or not commits:
             continue
         compensation = transactions.get(f"{gid}/back")
-        undone = compensation.all(Committed) if compensation else []
+        compensating_commits = compensation.events_of_type(Committed) if compensation else []
 
-        times_ns = [event.time for event in commits + undone]
+        times_ns = [event.time for event in commits + compensating_commits]
         is_committed_everywhere = transaction.participants <= {event.node for event in commits}
-        completed_ns = max(times_ns) if undone or is_committed_everywhere else None
+        # A transfer that neither committed everywhere nor was undone stays partial until the end of the run.
+        completed_ns = max(times_ns) if compensating_commits or is_committed_everywhere else None
         yield Transfer(
-            commits=commits + undone,
+            commits=commits + compensating_commits,
             partial=observed.interval(min(times_ns), completed_ns),
-            undone_ns=min((event.time for event in undone), default=None),
+            undone_ns=min((event.time for event in compensating_commits), default=None),
         )
 
 
 class _Decision(NamedTuple):
     time_ns: int
-    cause: str
-    """Why the transaction was aborted; empty for a commit."""
+    abort_cause: str | None
+    """None for a commit."""
 
 
-def _decisions(observed: Observed) -> list[_Decision]:
-    """Return each transaction's first decision, or else its heuristic or presumed one. A refusal undoes a commit."""
+def _first_decisions(observed: Observed) -> list[_Decision]:
+    """Return one decision for each transaction: the first that its coordinator made.
+
+    If the coordinator made none, we take the one that an operator forced (heuristic) or that a node presumed.
+    """
     decisions: dict[str, _Decision] = {}
     recording = observed.recording
     for event in (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed)):
-        cause = (event.cause or NO_CAUSE) if event.decision == "abort" else ""
-        decisions.setdefault(event.gid, _Decision(event.time, cause))
+        cause = event.cause or UNKNOWN_CAUSE
+        is_abort = event.decision == "abort"
+        decisions.setdefault(event.gid, _Decision(event.time, cause if is_abort else None))
+
+    # With an outbox, the sender commits first and the receiver may refuse later. That transfer counts as aborted.
     for refusal in events_of(recording, StepRefused):
         decision = decisions.get(refusal.gid)
-        if decision is not None and not decision.cause:
-            decisions[refusal.gid] = decision._replace(cause=refusal.cause or NO_CAUSE)
+        if decision is not None and decision.abort_cause is None:
+            decisions[refusal.gid] = decision._replace(abort_cause=refusal.cause or UNKNOWN_CAUSE)
     return list(decisions.values())
 
 
-def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) -> list[MeasuredValue]:
-    """Return the share of audits that began after a transfer's commit on their node and ended before `until`."""
-    windows: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
+def _share_of_audits_after_commit(
+    observed: Observed, *, until: Callable[[Transfer], int | None]
+) -> list[MeasuredValue]:
+    """Return the share of audits that certainly saw a transfer in a state that did not last.
+
+    Each commit of a transfer opens a *window* on its node. `until` returns when the transfer's windows close, or None
+    if it has none. An audit counts if it lies wholly inside one window of its node:
+
+        commit on n1                           until(transfer)
+        |---------------- window ----------------|
+                 |-- audit through n1 --|
+    """
+    if not was_emitted(observed.recording, "committed", "decided"):
+        return []  # The system does not report its transactions.
+
+    windows: defaultdict[str, list[Span]] = defaultdict(list)
     for transfer in transfers_of(observed):
         until_ns = until(transfer)
         for commit in transfer.commits:
             if until_ns is not None and commit.time < until_ns:
                 windows[commit.node].append((commit.time, until_ns))
 
-    # Of the windows that began before an audit, only the one that ends last matters.
+    # Of the windows that began before an audit, only the one that ends last matters. So we sort each node's windows by
+    # their start, and note at each position the latest end so far.
     latest_ends_ns: dict[str, list[int]] = {}
     for node, spans in windows.items():
         spans.sort()
         latest_ends_ns[node] = list(accumulate((end_ns for _, end_ns in spans), max))
 
-    def is_inside(audit: Call) -> bool:
+    def is_inside_window(audit: Call) -> bool:
         node = audit.invoked.node
-        begun = bisect_right(windows[node], audit.invoked.time, key=lambda span: span[0])
-        return begun > 0 and audit.ended_ns < latest_ends_ns[node][begun - 1]
+        begun_count = bisect_right(windows[node], audit.invoked.time, key=lambda span: span[0])
+        return begun_count > 0 and audit.ended_ns < latest_ends_ns[node][begun_count - 1]
 
-    audits = answered(observed.recording, "audit") if was_emitted(observed.recording, "committed", "decided") else []
-    samples = [(audit.invoked.time, is_inside(audit)) for audit in audits if not audit.invoked.final]
-    return shares_by_phase(observed, samples)
+    audits = [audit for audit in successful_calls(observed.recording, "audit") if not audit.invoked.final]
+    observations = [Observation(audit.invoked.time, is_hit=is_inside_window(audit)) for audit in audits]
+    return shares_by_phase(observed, observations)

@@ -1,4 +1,12 @@
-"""A message of an application, as triggers, faults and the message log see it."""
+"""A message inside the TCP traffic of an application, as faults and the message log see it.
+
+The services of an application exchange bytes, not JSON lines. Their connections pass through chaosctl's TCP proxy,
+which parses those bytes and gives each message a *label*. An experiment can then aim a fault at a label.
+
+An *exchange* is one database transaction, or one request with its answer. For example, a service that stores an order
+sends an INSERT, and then a message with the label "COMMIT (INSERT orders)". Only the INSERT contains the ID of the
+client's request. The COMMIT belongs to the same exchange, so it has that ID in its `ids` too.
+"""
 
 from collections.abc import Awaitable, Callable
 
@@ -18,16 +26,19 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     label: str
     is_answer: bool = False
     commits: bool = False
-    """It asks for a lasting change, or confirms one."""
+    """Whether it asks for a lasting change, as a COMMIT does, or is the answer that confirms one."""
     connection: int = 0
-    """Numbers the connections between services from 1. Clients have 0."""
+    """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0
-    """Numbers the transactions, or the requests with their answers, within a connection."""
+    """The number of its exchange within that connection."""
     ids: frozenset[str] = frozenset()
     """The IDs of clients' requests in this message, or earlier in its exchange."""
     request_ns: int | None = None
-    """When the newest of those requests was first sent. None if there is none since time 0."""
+    """When a client first sent the newest of the requests in `ids`. None if none was sent since the load began."""
     faults: set[int] = msgspec.field(default_factory=set)
-    """The occurrences that have affected it on its connection so far."""
+    """The faults that have affected it so far, by their numbers in faults.jsonl."""
     hold: Hold | None = None
-    """The proxy awaits this after any delay. Messages of clients do not pass the proxy."""
+    """A fault sets this to keep the message back, for example until other requests have overtaken it.
+
+    The proxy awaits it after any delay. It has no effect on the messages of clients, which do not pass the proxy.
+    """

@@ -1,7 +1,12 @@
-"""The framework that built-in patterns run on, in both runtimes.
+"""The framework that patterns run on, both in a simulation and as real processes.
 
-A pattern is written against `role`, `messages` and `pattern`. These do not import trio, so validation starts quickly.
-The other modules implement a role's calls: start reading at `node`, and see `host` for what a runtime must provide.
+A *pattern* is a system under test that is written in Python, such as Paxos. It consists of *roles*, such as the
+acceptor, and each node hosts some of them. The author of a pattern needs only `role`, `messages` and `pattern`. These
+three do not import trio, so chaosctl can validate an experiment file without that slow import.
+
+The other modules run the roles. Start reading at `node`. A message passes them in this order:
+
+    host --> node --> dispatch --> workers --> a role's handler --> calls --> wire, store, database, events, points
 
 An *incarnation* is the life of a node from one start until the next crash. Only the disk survives it.
 """

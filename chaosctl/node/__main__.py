@@ -1,6 +1,8 @@
 """`python -m chaosctl.node PATTERN` runs one node on stdin and stdout, for example under Maelstrom.
 
 It does the same as `chaosctl node PATTERN`, but starts about 0.2 s faster because it does not import the CLI.
+
+PATTERN is the name of a built-in pattern, such as `raft`, or the path of a Python file that defines one.
 """
 
 import os
@@ -10,7 +12,7 @@ from chaosctl.errors import BadInput, ExitCode
 from chaosctl.node.host import read_settings
 from chaosctl.node.pattern import Pattern, load_pattern
 from chaosctl.patterns import PATTERNS
-from chaosctl.registry import is_own_file
+from chaosctl.user_code import is_user_file
 
 
 def serve(name: str) -> None:
@@ -21,7 +23,8 @@ def serve(name: str) -> None:
 
 
 def _load(name: str) -> Pattern:
-    if is_own_file(name):
+    """Return the built-in pattern with this name, or the pattern in the file with this path."""
+    if is_user_file(name):
         return load_pattern(os.path.abspath(name))
     if name not in PATTERNS:
         raise BadInput(f'unknown pattern "{name}". Valid: {", ".join(PATTERNS)}.')

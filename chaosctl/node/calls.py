@@ -1,7 +1,11 @@
 """Implements the calls of a `Role`: messages, timers, events, and access to storage.
 
-Each role gets its own `RoleCalls`, built on the `Incarnation` that all roles of the node share. `Backends` decides
-whether the role's store, database and broker are embedded in the node or are real servers.
+Each role gets its own `RoleCalls`. These are built on one `Incarnation`, the state that all roles of the node share
+until its next crash.
+
+A call that sends passes a *point* before and after: a named step such as `voter.send.vote:pre`, where a fault can crash
+or stall the node. `reply` also watches for a common bug, an answer that leaves before the disk has the request's
+changes.
 """
 
 from __future__ import annotations
@@ -9,26 +13,19 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from random import Random
-from typing import Any, Protocol
-
-import msgspec
-import trio
+from typing import Any
 
 from chaosctl.events import Event, fields_of
-from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S, EmbeddedDatabase, RowLocks
-from chaosctl.node.events import Events, HeldEvent
-from chaosctl.node.host import Host, NodeClock
+from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S
+from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.points import Point, Points
-from chaosctl.node.requests import Requests
-from chaosctl.node.role import Database, M, MessageBroker, Store
-from chaosctl.node.seeds import LazyRandom
-from chaosctl.node.store import NodeStore, RoleStore
-from chaosctl.node.wire import Composer, tag_of
+from chaosctl.node.points import Point
+from chaosctl.node.role import MessageBroker, MessageT, Store
+from chaosctl.node.wire import tag_of
 
 
 class RoleCalls:
-    """The calls of one role; `Role` documents them. A call that sends passes a named point before and after."""
+    """The calls of one role; `Role` documents them, and `is_replicated` too."""
 
     def __init__(self, node: Incarnation, role: str, *, is_replicated: bool) -> None:
         self._node = node
@@ -38,6 +35,8 @@ class RoleCalls:
         self.nodes = node.nodes
         self.placement = node.placement
         self.options = node.options
+
+        # The same store under two types: the role sees only `Store`, and this class also needs `open` and `held`.
         self._backend_store = node.backends.store(node, role)
         self.store: Store = self._backend_store
         lock_timeout = getattr(node.options, "lock_timeout", DEFAULT_LOCK_TIMEOUT_S)
@@ -57,30 +56,35 @@ class RoleCalls:
         node = self._node
         point = Point.of_message(self._role, "send", type(body))
         await node.points.reach(point.pre)
-        node.transmit(node.composer.request(dest, body, node.composer.next_id()))
+        node.transmit(node.encoder.encode_request(dest, body, node.encoder.next_id()))
         await node.points.reach(point.post)
 
     async def reply(self, request: Message, body: Message) -> None:
         node = self._node
         point = Point.of_message(self._role, "reply", type(body))
-        if not self._is_replicated and node.store.has_unsynced_write() and not isinstance(body, Error):
-            self.emit(AnsweredEarly(answer=tag_of(type(body))))
         if isinstance(body, Error):
-            await node.requests.refuse(request, body.code)
+            # The client will believe that the request failed, so no late duplicate of it may succeed.
+            await node.duplicates.record_refusal(request, body.code)
+        elif not self._is_replicated and node.store.has_unsynced_write():
+            # A crash now would undo what this reply confirms. The event reveals that even in a run without a crash.
+            self.emit(AnsweredEarly(answer=tag_of(type(body))))
+
         await node.points.reach(point.pre)
-        node.transmit(node.composer.answer(request.src, body, request.msg_id))
+        node.transmit(node.encoder.encode_reply(request.src, body, request.msg_id))
         await node.points.reach(point.post)
 
-    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[M]) -> M:
+    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT:
         point = Point.of_message(self._role, "rpc", type(body))
         await self._node.points.reach(point.pre)
-        message = await self._request(dest, body, timeout, answer)
+        message = await self._exchange(dest, body, timeout, answer)
         await self._node.points.reach(point.post)
+
         if isinstance(message, answer):
             return message
         if isinstance(message, Error):
             raise RpcError(message.code, message.text, message.leader)
         text = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(answer)}"
+        # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
         raise RpcError(ErrorCode.CRASH, text)
 
     async def sleep(self, seconds: float) -> None:
@@ -103,112 +107,21 @@ class RoleCalls:
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
         self._node.spawn(task)
 
-    async def _request(self, dest: str, body: Message, timeout: float, answer: type[M]) -> Message:
+    async def _exchange(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> Message:
+        """Send a request and return whatever answers it. Raises RpcError after `timeout` seconds."""
         node = self._node
-        msg_id = node.composer.next_id()
+        msg_id = node.encoder.next_id()
         with self.timeout(timeout):
-            node.transmit(node.composer.request(dest, body, msg_id))
+            node.transmit(node.encoder.encode_request(dest, body, msg_id))
             return await node.rpcs.wait(msg_id, answer)
         raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timeout:g} s")
-
-
-class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faster to create than a dataclass.
-    """The state and services that the roles of a node share, from its start until it crashes."""
-
-    number: int
-    """How often the node has restarted."""
-    node_id: str
-    nodes: tuple[str, ...]
-    placement: dict[str, tuple[str, ...]]
-    """The nodes that host each role."""
-    options: object
-    """An instance of the pattern's `Options` class."""
-    random: LazyRandom
-    host: Host
-    clock: NodeClock
-    composer: Composer
-    points: Points
-    store: NodeStore
-    events: Events
-    rpcs: Rpcs
-    requests: Requests
-    transmit: Callable[[bytes], None]
-    """Writes one encoded line to the node's output."""
-    spawn: Callable[..., None]
-    """Starts `function(*arguments)` as a task of the node."""
-    backends: Backends
 
 
 class AnsweredEarly(Event):
     """A node answered a request before the changes of that request were on disk."""
 
     answer: str
-
-
-class Rpcs:
-    """The requests of this node that wait for an answer, by msg_id."""
-
-    def __init__(self) -> None:
-        self._waiting: dict[int, _Rpc] = {}
-
-    async def wait(self, msg_id: int, answer: type[Message]) -> Message:
-        """Wait for the reply to `msg_id`. `answer` is the expected type; the caller must check the actual one."""
-        rpc = self._waiting[msg_id] = _Rpc(answer)
-        try:
-            await rpc.is_answered.wait()
-        finally:
-            self._waiting.pop(msg_id, None)
-        return rpc.message
-
-    def deliver(self, msg_id: int, message: Message) -> bool:
-        """Wake the task that waits for this reply. Returns False if there is none, as after a timeout."""
-        rpc = self._waiting.pop(msg_id, None)
-        if rpc is None:
-            return False
-        rpc.message = message
-        rpc.is_answered.set()
-        return True
-
-    def expected_type(self, msg_id: int) -> type[Message] | None:
-        """Return the expected type of the reply, or None if no task waits for it."""
-        rpc = self._waiting.get(msg_id)
-        return rpc.answer if rpc else None
-
-
-class _Rpc:
-    message: Message
-
-    def __init__(self, answer: type[Message]) -> None:
-        self.answer = answer
-        self.is_answered = trio.Event()
-
-
-class BackendStore(Store, Protocol):
-    """A `Store` with the additional members that the node needs."""
-
-    @property
-    def held(self) -> list[HeldEvent] | None:
-        """Durable events to save with this store's next sync, or None if the node's own store saves them."""
-
-    async def open(self) -> None:
-        """Load the stored keys. Called once, before the role starts."""
-
-
-class Backends:
-    """Creates embedded storage for roles. A subclass in `chaosctl.backends` uses real servers instead."""
-
-    def store(self, node: Incarnation, role: str) -> BackendStore:
-        return RoleStore(node.store, node.points, role)
-
-    def database(self, node: Incarnation, role: str, lock_timeout: float) -> Database:
-        return EmbeddedDatabase(node.store, node.points, role, RowLocks(node.clock, lock_timeout), node.number)
-
-    def broker(self, node: Incarnation, role: str) -> MessageBroker | None:  # noqa: ARG002
-        """Return a client of the message broker, or None if nodes send messages directly."""
-        return None
-
-    def disconnect(self, *, heal: bool) -> None:
-        """Break the connections to the database server, or allow new ones if `heal` is set."""
+    """The message type of the answer."""
 
 
 class DirectBroker:
@@ -225,5 +138,5 @@ class DirectBroker:
         await self._send(queue, body)
         return False
 
-    def subscribe(self, queue: str, kind: type[M], take: Callable[[M], Awaitable[bool]]) -> None:
+    def subscribe(self, queue: str, kind: type[MessageT], take: Callable[[MessageT], Awaitable[bool]]) -> None:
         """Do nothing: messages arrive at the role's ordinary handlers."""

@@ -8,21 +8,22 @@ know the outcome.
 
 A *prepared* transaction is on disk and keeps its locks, but is not committed yet: the first phase of two-phase commit.
 Its *gid* is the global ID by which a coordinator later commits it or rolls it back.
+
+Each operation passes a *point* before and after its write: a named step at which a fault can crash the node (see
+points.py). `LocalTransaction`, the part of a transaction that buffers writes, also serves the real SQL servers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from types import TracebackType
 from typing import Any, Protocol, Self
 
 import msgspec
-from trio.lowlevel import ParkingLot
 
-from chaosctl.node.host import NodeClock
 from chaosctl.node.messages import ErrorCode, RpcError
-from chaosctl.node.points import Point, Points
-from chaosctl.node.role import LockTimeout, Then
+from chaosctl.node.points import Point, PointTracker
+from chaosctl.node.role import WriteCallback
+from chaosctl.node.row_locks import RowLocks
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
 from chaosctl.node.tables import Changes, Cursor, Tables
 from chaosctl.node.wire import encode, value_decoder
@@ -40,14 +41,15 @@ class EmbeddedDatabase:
     Creating it recovers the prepared transactions and locks their rows again.
     """
 
-    def __init__(self, store: NodeStore, points: Points, role: str, locks: RowLocks, incarnation: int) -> None:
+    def __init__(self, store: NodeStore, points: PointTracker, role: str, locks: RowLocks, incarnation: int) -> None:
         self._store = store
         self.points = points
         self._role = role
         self._locks = locks
         self._row_prefix = f"{role}/{DATABASE_PREFIX}row/"
         self._prepared_prefix = f"{role}/{DATABASE_PREFIX}prepared/"
-        # Durable rows only. The store also has unsynced ones.
+
+        # What transactions read. They cannot read the store, because it also has rows that are not synced yet.
         self.rows = Tables(self._stored_under(self._row_prefix), incarnation)
         self._prepared = self._recover_prepared()
         self._preparing: set[str] = set()  # The gids whose prepare is written, but not synced yet.
@@ -59,18 +61,26 @@ class EmbeddedDatabase:
     def transaction(self, point: str = "transaction", gid: str | None = None) -> EmbeddedTransaction:
         return EmbeddedTransaction(self, self._locks, gid, Point.of(self._role, point))
 
-    async def commit_prepared(self, gid: str, point: str = "commit-prepared", then: Then | None = None) -> bool:
-        return await self._resolve(gid, Point.of(self._role, point), then, commits=True)
+    async def commit_prepared(
+        self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
+    ) -> bool:
+        return await self._end_prepared(gid, Point.of(self._role, point), then, should_commit=True)
 
-    async def rollback_prepared(self, gid: str, point: str = "rollback-prepared", then: Then | None = None) -> bool:
-        return await self._resolve(gid, Point.of(self._role, point), then, commits=False)
+    async def rollback_prepared(
+        self, gid: str, point: str = "rollback-prepared", then: WriteCallback | None = None
+    ) -> bool:
+        return await self._end_prepared(gid, Point.of(self._role, point), then, should_commit=False)
 
     def prepared(self) -> list[str]:
         """Return the gids of durably prepared transactions, oldest first."""
         return list(self._prepared)
 
-    async def prepare(self, transaction: EmbeddedTransaction, point: str, then: Then | None) -> None:
-        """Store a transaction's writes and locks without committing. Raises RpcError if the gid is in use."""
+    async def prepare(self, transaction: EmbeddedTransaction, point: str, then: WriteCallback | None) -> None:
+        """Store a transaction's writes and locks without committing. Raises RpcError if the gid is in use.
+
+        `then` runs just before the write, with no `await` between them. So the durable events that it emits go into the
+        same sync.
+        """
         gid = transaction.gid
         crash_point = Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
@@ -81,8 +91,9 @@ class EmbeddedDatabase:
         self._last_number += 1
         writes = {key: msgspec.Raw(value) for key, value in transaction.writes.items() if value is not None}
         deletes = [key for key, value in transaction.writes.items() if value is None]
-        prepared = Prepared(self._last_number, sorted(transaction.locked), writes, deletes)
-        transaction.detach()
+        locked = sorted(transaction.locked)
+        prepared = PreparedTransaction(number=self._last_number, locked=locked, writes=writes, deletes=deletes)
+        transaction.detach()  # The locks now belong to `prepared`, and stay when the `async with` block ends.
 
         self._preparing.add(gid)
         if then is not None:
@@ -99,39 +110,48 @@ class EmbeddedDatabase:
         transaction.detach()
         if writes:
             self._write_rows(writes)
-            self._store.when_durable(lambda: self._publish(writes, sorted(locked)))
+            # The store runs this callback even if our task is cancelled during the sync. The keys are sorted so that
+            # waiting transactions wake in the same order in every run.
+            self._store.when_durable(lambda: self._make_visible(writes, sorted(locked)))
             await self._store.sync()
         else:
             self._locks.release(sorted(locked))
 
-    async def _resolve(self, gid: str, crash_point: Point, then: Then | None, *, commits: bool) -> bool:
+    async def _end_prepared(
+        self, gid: str, crash_point: Point, then: WriteCallback | None, *, should_commit: bool
+    ) -> bool:
+        """Commit or roll back a prepared transaction. Return False if there is none with this gid."""
         await self.points.reach(crash_point.pre)
+        # The decision may arrive while the prepare is still being synced. Wait for that sync, or we would find no
+        # transaction to end, and it would stay prepared afterwards.
         if gid in self._preparing:
             await self._store.sync()
+
         prepared = self._prepared.pop(gid, None)
         if prepared is not None:
             if then is not None:
                 then()
-            writes: Writes = {}
-            if commits:
-                writes = {key: bytes(raw) for key, raw in prepared.writes.items()} | dict.fromkeys(prepared.deletes)
+            writes = prepared.all_writes() if should_commit else {}
             self._store.write(self._prepared_prefix + gid, None)
             self._write_rows(writes)
-            self._store.when_durable(lambda: self._publish(writes, prepared.locked))
-        await self._store.sync()  # Even for an unknown gid: a concurrent call may still be syncing its outcome.
+            self._store.when_durable(lambda: self._make_visible(writes, prepared.locked))
+
+        # Sync even if the gid is unknown. Another call may have just ended the same transaction, and our caller must
+        # not confirm that before it is on disk.
+        await self._store.sync()
         await self.points.reach(crash_point.post)
         return prepared is not None
 
-    def _recover_prepared(self) -> dict[str, Prepared]:
+    def _recover_prepared(self) -> dict[str, PreparedTransaction]:
         """Return the stored prepared transactions by gid, oldest first, and lock their rows again."""
-        decode = value_decoder(Prepared)
+        decode = value_decoder(PreparedTransaction)
         stored = {gid: decode(value) for gid, value in self._stored_under(self._prepared_prefix).items()}
         oldest_first = sorted(stored, key=lambda gid: stored[gid].number)
         for gid in oldest_first:
             self._locks.reacquire(stored[gid].locked)
         return {gid: stored[gid] for gid in oldest_first}
 
-    def _mark_prepared(self, gid: str, prepared: Prepared) -> None:
+    def _mark_prepared(self, gid: str, prepared: PreparedTransaction) -> None:
         self._preparing.discard(gid)
         self._prepared[gid] = prepared
 
@@ -139,12 +159,14 @@ class EmbeddedDatabase:
         for key, value in writes.items():
             self._store.write(self._row_prefix + key, value)
 
-    def _publish(self, writes: Writes, locked: list[str]) -> None:
+    def _make_visible(self, writes: Writes, locked: list[str]) -> None:
+        """Show durable writes to other transactions, and release the locks."""
         for key, value in writes.items():
             self.rows.write(key, value)
         self._locks.release(locked)
 
     def _stored_under(self, prefix: str) -> dict[str, bytes]:
+        """Return the store's entries whose keys start with `prefix`, by the rest of their key."""
         memory = self._store.memory
         return {key[len(prefix) :]: value for key, value in memory.items() if key.startswith(prefix)}
 
@@ -193,19 +215,20 @@ class LocalTransaction:
     async def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
         self._require_active()
         rows: Writes = {**await self.committed_rows(prefix)}
+        # The transaction sees its own writes. Its deletes are None, and so are left out below.
         rows |= {key: value for key, value in self.writes.items() if key.startswith(prefix)}
         decode = value_decoder(kind)
         return {key: decode(value) for key, value in sorted(rows.items()) if value is not None}
 
-    async def changes(self, table: str, kind: Any, since: Cursor | None) -> Changes[Any]:  # noqa: ARG002 (for subclasses)
-        """Return the whole table, which is right for any cursor."""
+    async def changes(self, table: str, kind: Any, since: Cursor | None) -> Changes[Any]:  # noqa: ARG002 - for subclasses.
+        """Return the whole table, because this class does not know what has changed since the cursor."""
         self._require_active()
         committed = await self.committed_rows(f"{table}/")
         decode = value_decoder(kind)
         rows = {key.removeprefix(f"{table}/"): decode(value) for key, value in sorted(committed.items())}
         return Changes(rows, is_whole_table=True)
 
-    async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
+    async def prepare(self, point: str = "prepare", then: WriteCallback | None = None) -> None:
         self._require_active()
         await self._database.prepare(self, point, then)
 
@@ -231,14 +254,14 @@ class EmbeddedTransaction(LocalTransaction):
         return self
 
     async def __aexit__(
-        self, kind: type[BaseException] | None, _: BaseException | None, _trace: TracebackType | None
+        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         try:
-            if kind is None:
+            if error_type is None:
                 await self._database.commit(self)
         finally:
-            self.release()  # Nothing is left to release after a commit or a prepare.
-        if kind is None:
+            self._roll_back()  # This does nothing after a commit or a prepare, which took the writes and locks.
+        if error_type is None:
             await self._database.points.reach(self._point.post)
 
     async def lock(self, key: str) -> None:
@@ -256,7 +279,7 @@ class EmbeddedTransaction(LocalTransaction):
         self._require_active()
         cursor = self._rows.cursor(table)
         keys = self._rows.changed_keys(table, since)
-        if keys is None:
+        if keys is None:  # There is no cursor, or it is from before a restart.
             whole_table = await super().changes(table, kind, since)
             return msgspec.structs.replace(whole_table, cursor=cursor)
 
@@ -265,8 +288,8 @@ class EmbeddedTransaction(LocalTransaction):
         rows = {key: decode(value) for key, value in values.items() if value is not None}
         return Changes(rows, deleted=[key for key in values if key not in rows], cursor=cursor)
 
-    def release(self) -> None:
-        """Roll back: discard the writes and release the locks."""
+    def _roll_back(self) -> None:
+        """Discard the writes and release the locks."""
         locked = sorted(self.locked)
         self.detach()
         self._locks.release(locked)
@@ -281,46 +304,18 @@ class EmbeddedTransaction(LocalTransaction):
 class SupportsPrepare(Protocol):
     """The part of a database that `LocalTransaction` needs."""
 
-    async def prepare(self, transaction: Any, point: str, then: Then | None) -> None:
+    async def prepare(self, transaction: Any, point: str, then: WriteCallback | None) -> None:
         """Make a transaction durable without committing it."""
 
 
-class RowLocks:
-    """Exclusive row locks, granted in order of arrival. `timeout` is in seconds on the node's clock."""
-
-    def __init__(self, clock: NodeClock, timeout: float) -> None:
-        self._clock = clock
-        self._timeout = timeout
-        self._waiters: dict[str, ParkingLot] = {}  # Has an entry for each locked row.
-
-    async def acquire(self, key: str) -> None:
-        """Lock a row. Raises LockTimeout if it does not become free in time."""
-        waiters = self._waiters.get(key)
-        if waiters is None:
-            self._waiters[key] = ParkingLot()
-            return
-        with self._clock.timeout(self._timeout):
-            await waiters.park()
-            return  # `release` has passed the lock directly to this task.
-        raise LockTimeout(f"the row {key} stayed locked for {self._timeout:g} s")
-
-    def reacquire(self, keys: Iterable[str]) -> None:
-        """Lock the rows of a prepared transaction during recovery, before other transactions start."""
-        for key in keys:
-            assert key not in self._waiters, f"two prepared transactions hold {key}"
-            self._waiters[key] = ParkingLot()
-
-    def release(self, keys: Iterable[str]) -> None:
-        """Pass each lock to its next waiter, or free it."""
-        for key in keys:
-            if not self._waiters[key].unpark():
-                del self._waiters[key]
-
-
-class Prepared(msgspec.Struct):
+class PreparedTransaction(msgspec.Struct):
     """The stored form of a prepared transaction. `number` preserves their order across restarts."""
 
     number: int
     locked: list[str]
     writes: dict[str, msgspec.Raw]
     deletes: list[str]
+
+    def all_writes(self) -> Writes:
+        """Return the writes and the deletes together, as the transaction had buffered them."""
+        return {key: bytes(raw) for key, raw in self.writes.items()} | dict.fromkeys(self.deletes)

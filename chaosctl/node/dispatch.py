@@ -1,4 +1,13 @@
-"""Decodes a node's input and routes each message to a waiting RPC or to a role's `on_<type>` handler.
+"""Decodes a node's input, and routes each message to the code that waits for it.
+
+- A reply goes to the `Role.rpc` call that waits for it.
+- Any other message goes to the `on_<type>` handler of a role, which runs in a worker task.
+- The *runner*, the process that conducts the experiment, sends control messages to inject faults. The node itself
+  handles those.
+
+For speed, the dispatcher first decodes a line as one of the types that have a handler. Most replies to RPCs have no
+handler, so that attempt fails for them, as it does for invalid lines. `_receive_undecoded` then tells these cases
+apart.
 
 A request without a handler gets Maelstrom's error 10 (not supported), and one with invalid fields gets error 12
 (malformed). A reply that has neither a waiting RPC nor a handler is counted and dropped.
@@ -6,72 +15,59 @@ A request without a handler gets Maelstrom's error 10 (not supported), and one w
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Awaitable, Callable, Mapping
-from contextvars import copy_context
-from functools import lru_cache, partial
-from typing import Any, NamedTuple, get_type_hints
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any
 
 import msgspec
-from trio.lowlevel import Abort, Task, current_task, reschedule, wait_task_rescheduled
 
-from chaosctl.errors import BadInput
-from chaosctl.node.calls import Incarnation
-from chaosctl.node.messages import CONTROL_MESSAGES, RUNNER, Error, ErrorCode, Init, InitOk, Message, Request, RpcError
+from chaosctl.node.handlers import handler_table
+from chaosctl.node.incarnation import Incarnation
+from chaosctl.node.messages import RUNNER, Error, ErrorCode, Init, InitOk, Message, Request, RpcError
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.node.wire import (
     BodyHeader,
-    Envelope,
     Header,
     decode_body_header,
     decode_header,
-    envelope_decoder,
     tag_of,
     value_decoder,
 )
+from chaosctl.node.workers import Handler, WorkerPool
 
-Handler = Callable[[Any], Awaitable[None]]
-
-OrderHandlers = Mapping[type[Message], Callable[[Any], None]]
+ControlHandlers = Mapping[type[Message], Callable[[Any], None]]
 """Handlers of the messages that only the runner may send, by message class."""
-
-MAX_IDLE_WORKERS = 256
-"""Tasks kept for reuse. A burst may start more, and those exit afterwards."""
-
-MAX_EARLY_MESSAGES = 10_000
-"""Messages that may wait for init, or for the roles to start; further ones are dropped and reported."""
-
-NOT_HANDLERS = frozenset({"on_operator", "on_error"})
-"""Methods that start with `on_` but are dispatched separately."""
-
-RESERVED = (Init, InitOk, Error, *CONTROL_MESSAGES)
-"""Messages that the node itself understands."""
 
 
 class Dispatcher:
-    """Routes the input of one incarnation of a node."""
+    """Routes the input of a node, from its start until its next crash."""
 
-    def __init__(self, node: Incarnation, workers: Workers, roles: Mapping[str, Role], orders: OrderHandlers) -> None:
+    def __init__(
+        self, node: Incarnation, workers: WorkerPool, roles: Mapping[str, Role], control_handlers: ControlHandlers
+    ) -> None:
         self._events = node.events
         self._rpcs = node.rpcs
         self._workers = workers
-        self._composer = node.composer
+        self._encoder = node.encoder
         self._transmit = node.transmit
-        self._orders = orders
-        self._requests = node.requests
+        self._control_handlers = control_handlers
+        self._duplicates = node.duplicates
 
         self._handlers: dict[type[Message], Handler] = {Init: self._repeat_init_ok}
-        hosted = {type(role): role for role in roles.values()}
-        table = handler_table(tuple(hosted))
+        role_by_class = {type(role): role for role in roles.values()}
+        table = handler_table(tuple(role_by_class))
         self._decode = table.decode
-        self._tags = table.tags
+        self._known_types = table.tags
         for kind, method in table.handlers.items():
-            handler = getattr(hosted[method.role], method.name)
+            handler = getattr(role_by_class[method.role], method.name)
             run_handler = self._handle_once if issubclass(kind, Request) else self._handle
             self._handlers[kind] = partial(run_handler, handler)
 
-        error_handlers = [getattr(role, "on_error", None) for role in roles.values()]
-        self._on_error = [partial(self._handle, handler) for handler in error_handlers if handler is not None]
+        self._error_handlers: list[Handler] = []  # For errors that no RPC waits for.
+        for role in roles.values():
+            on_error = getattr(role, "on_error", None)
+            if on_error is not None:
+                self._error_handlers.append(partial(self._handle, on_error))
 
     def receive(self, line: bytes) -> None:
         """Route one line without blocking. Its handler runs later, in a worker task."""
@@ -80,40 +76,46 @@ class Dispatcher:
         except msgspec.DecodeError as error:
             self._receive_undecoded(line, error)
             return
+
         message = envelope.body
         message.src = envelope.src
         if message.in_reply_to is not None and self._rpcs.deliver(message.in_reply_to, message):
             return
+
         handler = self._handlers.get(type(message))
         if handler is not None:
             self._workers.submit(handler, message)
         elif isinstance(message, Error):
             self._receive_error(message)
         elif message.src == RUNNER:
-            self._orders[type(message)](message)
-        else:
+            self._control_handlers[type(message)](message)
+        else:  # A type that the node itself understands, but from the wrong sender.
             text = f"only the runner says {tag_of(type(message))}"
             self._reply_error(message.src, message.msg_id, Error(code=ErrorCode.NOT_SUPPORTED, text=text))
 
     async def _repeat_init_ok(self, init: Init) -> None:
         """Answer a duplicate `init` without starting the roles again."""
-        self._transmit(self._composer.answer(init.src, InitOk(), init.msg_id))
+        self._transmit(self._encoder.encode_reply(init.src, InitOk(), init.msg_id))
 
     async def _handle_once(self, handler: Handler, request: Request) -> None:
         """Like `_handle`, but ignore a duplicate of an earlier request."""
-        if self._requests.is_first_delivery(request):
+        if self._duplicates.admit(request):
             await self._handle(handler, request)
 
     async def _handle(self, handler: Handler, message: Message) -> None:
-        """Run a handler, and turn RpcError or LockTimeout into an error reply. Other exceptions end the node."""
+        """Run a handler, and turn RpcError or LockTimeout into an error reply. Other exceptions end the node.
+
+        The refusal goes to disk before the reply leaves. Otherwise a late duplicate of the request could succeed after
+        a restart, although the client was told that it failed.
+        """
         try:
             await handler(message)
         except RpcError as failure:
-            await self._requests.refuse(message, failure.code)
+            await self._duplicates.record_refusal(message, failure.code)
             error = Error(code=failure.code, text=failure.text, leader=failure.leader)
             self._reply_error(message.src, message.msg_id, error)
         except LockTimeout as timeout:
-            await self._requests.refuse(message, ErrorCode.TXN_CONFLICT)
+            await self._duplicates.record_refusal(message, ErrorCode.TXN_CONFLICT)
             self._reply_error(message.src, message.msg_id, Error(code=ErrorCode.TXN_CONFLICT, text=str(timeout)))
 
     def _receive_undecoded(self, line: bytes, error: msgspec.DecodeError) -> None:
@@ -122,156 +124,44 @@ class Dispatcher:
             header = decode_header(line)
             body = decode_body_header(header.body)
         except msgspec.DecodeError:
-            self._events.drop("a line is not a message")
+            self._events.count_dropped("a line is not a message")
             return
         assert header.src != RUNNER, f"the runner sent an invalid message: {error}"
+
         if body.in_reply_to is not None:
-            if not self._deliver_raw(header, body, body.in_reply_to):
-                self._events.drop("a reply that no request waits for")
-        elif body.type in self._tags:
+            if not self._deliver_undecoded_reply(header, body, body.in_reply_to):
+                self._events.count_dropped("a reply that no request waits for")
+        elif body.type in self._known_types:
             self._reply_error(header.src, body.msg_id, Error(code=ErrorCode.MALFORMED_REQUEST, text=str(error)))
         else:
             text = f'no role here handles "{body.type}"'
             self._reply_error(header.src, body.msg_id, Error(code=ErrorCode.NOT_SUPPORTED, text=text))
 
-    def _deliver_raw(self, header: Header, body: BodyHeader, in_reply_to: int) -> bool:
+    def _deliver_undecoded_reply(self, header: Header, body: BodyHeader, in_reply_to: int) -> bool:
         """Decode a reply as the type that its RPC expects. Returns False if no RPC waits for it."""
-        kind = self._rpcs.expected_type(in_reply_to)
-        if kind is None:
+        expected_type = self._rpcs.expected_type(in_reply_to)
+        if expected_type is None:
             return False
+
+        decode = value_decoder(Error if body.type == "error" else expected_type)
         message: Message
         try:
-            message = value_decoder(Error if body.type == "error" else kind)(bytes(header.body))
+            message = decode(bytes(header.body))
         except msgspec.DecodeError as error:
+            # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
             message = Error(code=ErrorCode.CRASH, text=f"its answer is not understood: {error}")
         message.src = header.src
         return self._rpcs.deliver(in_reply_to, message)
 
     def _receive_error(self, error: Error) -> None:
-        if not self._on_error:
-            self._events.drop("an error that no request waits for")
-        for handler in self._on_error:
+        """Pass an error that no RPC waits for to each role's `on_error`, or drop it if no role has that method."""
+        if not self._error_handlers:
+            self._events.count_dropped("an error that no request waits for")
+        for handler in self._error_handlers:
             self._workers.submit(handler, error)
 
     def _reply_error(self, src: str, msg_id: int | None, error: Error) -> None:
         if msg_id is None:
-            self._events.drop("a message was refused that has no msg_id to answer to")
+            self._events.count_dropped("a message was refused that has no msg_id to answer to")
         else:
-            self._transmit(self._composer.answer(src, error, msg_id))
-
-
-class Workers:
-    """A pool of tasks that run handlers concurrently. It queues messages until `open` is called.
-
-    Idle tasks are reused, because a new task per message would nearly double the time of a simulation.
-    """
-
-    def __init__(self, spawn: Callable[..., None], drop: Callable[[str], None]) -> None:
-        self._spawn = spawn
-        self._drop = drop
-        self._idle: list[_Worker] = []
-        self._context = copy_context()
-        self._backlog: list[tuple[Handler, Message]] = []
-        self._is_open = False
-
-    def open(self) -> None:
-        """Start handling messages, beginning with the queued ones."""
-        self._is_open = True
-        for handler, message in self._backlog:
-            self.submit(handler, message)
-        self._backlog.clear()
-
-    def submit(self, handler: Handler, message: Message) -> None:
-        """Run `handler(message)` in a task with fresh context variables."""
-        if self._idle:
-            worker = self._idle.pop()
-            worker.job = (handler, message)
-            worker.task.context = self._context.copy()
-            reschedule(worker.task)
-        elif self._is_open:  # Called from inside a task, start_soon would copy that task's context.
-            self._context.run(self._spawn, self._work, handler, message)
-        elif len(self._backlog) < MAX_EARLY_MESSAGES:
-            self._backlog.append((handler, message))
-        else:
-            self._drop("a message came while too many waited for the roles to start")
-
-    async def _work(self, handler: Handler, message: Message) -> None:
-        worker = _Worker(current_task())
-
-        def abort(_: object) -> Abort:
-            self._idle.remove(worker)  # The next message must not wake a cancelled task.
-            return Abort.SUCCEEDED
-
-        while True:
-            await handler(message)
-            if len(self._idle) >= MAX_IDLE_WORKERS:
-                return
-            self._idle.append(worker)
-            await wait_task_rescheduled(abort)
-            handler, message = worker.job
-
-
-class _Worker:
-    """A task of the pool, and its next job."""
-
-    __slots__ = ("job", "task")
-
-    job: tuple[Handler, Message]
-
-    def __init__(self, task: Task) -> None:
-        self.task = task
-
-
-class HandlerMethod(NamedTuple):
-    """The `on_<type>` method that handles a message class."""
-
-    role: type[Role]
-    name: str
-
-
-class HandlerTable(NamedTuple):
-    """The messages that a set of roles accepts."""
-
-    decode: Callable[[bytes], Envelope]
-    tags: frozenset[str]
-    """The `type` strings that `decode` knows."""
-    handlers: Mapping[type[Message], HandlerMethod]
-
-
-@lru_cache(maxsize=256)  # Reading annotations is slow, and a sweep starts thousands of equal nodes.
-def handler_table(roles: tuple[type[Role], ...]) -> HandlerTable:
-    """Collect the handlers of these roles. Raises BadInput if one is malformed, or if two handle the same type."""
-    handlers: dict[type[Message], HandlerMethod] = {}
-    for role in roles:
-        for kind, name in handled_by(role).items():
-            if kind in handlers:
-                both = f"{handlers[kind].role.__name__} and {role.__name__}"
-                raise BadInput(f'the roles {both} both handle messages of type "{tag_of(kind)}"')
-            handlers[kind] = HandlerMethod(role, name)
-    kinds: tuple[type[Message], ...] = (*handlers, *RESERVED)
-    return HandlerTable(envelope_decoder(kinds), frozenset(map(tag_of, kinds)), handlers)
-
-
-def handled_by(role: type[Role]) -> dict[type[Message], str]:
-    """Return the name of a role's handler for each message class. Raises BadInput if a handler is malformed."""
-    names = sorted(name for name in dir(role) if name.startswith("on_") and name not in NOT_HANDLERS)
-    return {_message_of(role, name): name for name in names}
-
-
-def _message_of(role: type[Role], name: str) -> type[Message]:
-    """Return the message class that a role's handler takes. Raises BadInput if the handler is malformed."""
-    method = f"{role.__module__}.{role.__qualname__}.{name}"
-    function = getattr(role, name)
-    if not inspect.iscoroutinefunction(function):
-        raise BadInput(f"{method} must be an async method")
-    parameters = list(inspect.signature(function).parameters)[1:]
-    kind: Any = get_type_hints(function).get(parameters[0]) if len(parameters) == 1 else None
-    if not (isinstance(kind, type) and issubclass(kind, Message)):
-        raise BadInput(f"{method} must take one message, annotated with its class")
-
-    tag = tag_of(kind)
-    if name != f"on_{tag}":
-        raise BadInput(f'{method} takes {kind.__name__}, whose type is "{tag}": call it on_{tag}')
-    if tag in map(tag_of, RESERVED):
-        raise BadInput(f'{method}: the type "{tag}" belongs to the node itself')
-    return kind
+            self._transmit(self._encoder.encode_reply(src, error, msg_id))

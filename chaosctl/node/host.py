@@ -1,7 +1,15 @@
 """The boundary between a node and its runtime: the `Host` and `Disk` interfaces, and the node's `Settings`.
 
-runtimes/node_process.py implements the interfaces with pipes and SQLite, and runtimes/simulated_node.py in memory.
-Behaviour that must be equal in both, such as the faulty `NodeClock`, is built on top. Patterns never use a host.
+A node runs either as a real process or in a simulation. runtimes/node_process.py implements the interfaces with pipes
+and SQLite, and runtimes/simulated_node.py in memory. Behaviour that must be equal in both, such as the faulty
+`NodeClock`, is built on top. Patterns never use a host.
+
+Three terms recur here:
+
+- An *incarnation* is the life of a node from one start until its next crash. Each gets a new host.
+- *Run time* is the true time of the run, the same for all nodes. A node's *local time* may differ from it.
+- A *point* is a named step of a protocol, such as `voter.vote:pre`. A fault *arms* a point to crash or stall the node
+  there (see points.py).
 """
 
 from __future__ import annotations
@@ -9,11 +17,13 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
-from typing import Any, Literal, Protocol
+from typing import Any, Protocol
 
 import msgspec
 
 from chaosctl.errors import BadInput
+from chaosctl.node.messages import PointAction
+from chaosctl.units import NS_PER_S
 
 MAX_LOST_SYNCS = 16
 """How many of a disk's latest syncs the `lose-tail` fault can undo."""
@@ -34,13 +44,16 @@ class Host(Protocol):
         """Sleep for `seconds` of true run time."""
 
     def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a trio cancel scope that expires after `seconds` of true run time, but not during a pause."""
+        """Return a trio cancel scope that expires after `seconds` of true run time.
+
+        It does not expire while a fault has paused the node.
+        """
 
     def transmit(self, line: bytes) -> None:
         """Write one line of JSON, given without its newline. Does nothing after a crash."""
 
     def is_drained(self) -> bool:
-        """Return whether all transmitted lines would survive a crash."""
+        """Return whether all transmitted lines have left the node, so that a crash cannot lose them."""
 
     async def crash(self, why: str) -> None:
         """Flush the output, write `why` to stderr, and kill this incarnation. Never returns."""
@@ -56,7 +69,10 @@ class Disk(Protocol):
     """Key-value storage that survives a crash."""
 
     def load(self, lost: int) -> dict[str, bytes]:
-        """Permanently undo the last `lost` commits, and return the contents. Called once per incarnation."""
+        """Return the contents. Called once per incarnation.
+
+        First undo the last `lost` commits for good, like a disk that confirmed writes which it had only cached.
+        """
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
         """Apply the writes atomically and durably; None deletes a key. Raises OSError on failure.
@@ -72,21 +88,26 @@ class ArmedPoint(msgspec.Struct, frozen=True):
     name: str
     """`role.call:pre`, `role.call:post`, or `*` for any point."""
     nth: int
-    """Which pass triggers it, from 1 and over all incarnations (for `*`: from now). 0 means every pass."""
-    action: Literal["crash", "stall", "report"]
-    """With "report", the node notifies the runner and continues."""
+    """The node acts when it passes the point for the nth time, or each time if this is 0.
+
+    The count starts at 1 and includes earlier incarnations. For `*`, it includes only passes after the arming.
+    """
+    action: PointAction
     seen: int = 0
-    """Earlier passes that the runner knows of. Used if it exceeds the host's own count."""
+    """How many earlier passes the runner knows of. The node uses the higher of this and the host's own count."""
     stall: float = 0.0
     """Length of a stall in seconds."""
 
 
 class Settings(msgspec.Struct, kw_only=True):
-    """The configuration of one incarnation. The defaults apply under Maelstrom."""
+    """The configuration of one incarnation. Maelstrom passes no settings, so a node uses the defaults there."""
 
     pattern: str = ""
+    """Name of a built-in pattern, or path of the user's file."""
     placement: dict[str, list[str]] | None = None
+    """The nodes that host each role. Roles that are left out get the pattern's default."""
     options: dict[str, Any] = {}
+    """The experiment's `system.options`."""
     broken: str | None = None
     """Name of the broken variant to run."""
     directory: str = ""
@@ -97,6 +118,7 @@ class Settings(msgspec.Struct, kw_only=True):
     """Folder of the message broker, if there is one."""
     seed: int = 0
     incarnation: int = 0
+    """How often the node has restarted."""
     origin_ns: int = 0
     """Reading of CLOCK_MONOTONIC at run time 0."""
     slowdown: float = 1.0
@@ -104,8 +126,9 @@ class Settings(msgspec.Struct, kw_only=True):
     events: bool = False
     """Whether to send events to the runner."""
     armed: list[ArmedPoint] = []
+    """The points that faults had armed before this incarnation started."""
     disk_sync: float = 0.0
-    """Seconds that each sync takes (in addition, on real processes)."""
+    """Seconds that each sync takes in a simulation. A real process adds them to the time of its real sync."""
     lose_tail: int = 0
     """Number of syncs to undo before the disk is loaded."""
 
@@ -118,8 +141,10 @@ class NodeClock:
 
     def __init__(self, host: Host) -> None:
         self._host = host
+        # At the run time `_since_ns` the clock showed `_reading` seconds, not counting the offset. Since then it has
+        # advanced at `rate`. Each change of the rate moves this starting point to the present.
         self._since_ns = 0
-        self._reading = 0.0  # At the run time `_since_ns`, without the offset.
+        self._reading = 0.0
         self.rate = 1.0
         self.offset = 0.0
 
@@ -131,7 +156,7 @@ class NodeClock:
         now_ns = self._host.now_ns()
         if drifted is not None:
             self._since_ns = now_ns
-            self._reading = now_ns / 1e9 + drifted
+            self._reading = now_ns / NS_PER_S + drifted
         elif rate != self.rate:
             self._reading = self.now() - self.offset  # First, because `now` depends on `_since_ns`.
             self._since_ns = now_ns
@@ -140,7 +165,7 @@ class NodeClock:
 
     def now(self) -> float:
         """Return the local time in seconds."""
-        return self._reading + (self._host.now_ns() - self._since_ns) * self.rate / 1e9 + self.offset
+        return self._reading + (self._host.now_ns() - self._since_ns) * self.rate / NS_PER_S + self.offset
 
     def timeout(self, seconds: float) -> AbstractContextManager[Any]:
         """Return a cancel scope that expires after `seconds` of local time."""
@@ -160,6 +185,9 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
 
 
 def run_time_ns(origin_ns: int, slowdown: float) -> int:
-    """Return the current run time on real processes. It is the same for the runner and all nodes."""
+    """Return the current run time on real processes. `Settings` explains the arguments.
+
+    All processes of a machine share the monotonic clock, so the runner and all nodes get the same result.
+    """
     elapsed_ns = time.monotonic_ns() - origin_ns
     return elapsed_ns if slowdown == 1 else int(elapsed_ns / slowdown)

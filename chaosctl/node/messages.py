@@ -15,7 +15,16 @@ import msgspec
 from chaosctl.events import snake_case
 
 RUNNER = "runner"
-"""The address of the runner. Its messages bypass the network, so faults and metrics ignore them."""
+"""The address of the runner, the process that conducts the experiment.
+
+Its messages bypass the network, so faults and metrics ignore them.
+"""
+
+PointAction = Literal["crash", "stall", "report"]
+"""What a node does at an armed point: a step of its protocol that a fault waits for (see points.py).
+
+The node always notifies the runner. With "report", it then simply continues.
+"""
 
 
 class Message(msgspec.Struct, kw_only=True, omit_defaults=True, tag_field="type", tag=snake_case):
@@ -55,6 +64,9 @@ class Error(Message):
     leader: str | None = None
 
 
+# Control messages, by which the runner injects faults and ends them.
+
+
 class Operator(Message):
     """From the runner: an administrator's command, such as the promotion of a standby."""
 
@@ -65,7 +77,8 @@ class Operator(Message):
 class Clock(Message):
     """From the runner: set the rate and the offset (s) of the node's clock.
 
-    `drifted` is the time in seconds that the clock gained before this incarnation started.
+    A restart must not repair a clock. So the runner tells a restarted node in `drifted` how many seconds its clock had
+    gained, or lost if negative, by running at a wrong rate.
     """
 
     offset: float = 0.0
@@ -89,17 +102,21 @@ class Disconnect(Message):
 
 
 class Arm(Message):
-    """From the runner: arm a named point. The fields are those of `host.ArmedPoint`."""
+    """From the runner: crash, stall or report at a named step of the protocol. See `host.ArmedPoint` for the fields."""
 
     name: str
     nth: int
-    action: Literal["crash", "stall", "report"]
+    action: PointAction
     seen: int = 0
     stall: float = 0.0
 
 
 class Terminate(Message):
-    """From the runner to an adapter: send SIGTERM to the service."""
+    """From the runner to an adapter: send SIGTERM to the service.
+
+    An *adapter* is the process that stands in for a node when a real service is tested. It translates these messages
+    into calls of that service.
+    """
 
 
 class Exit(Message):
@@ -111,7 +128,10 @@ class Disarm(Message):
 
 
 CONTROL_MESSAGES = (Operator, Clock, Disk, Disconnect, Arm, Disarm)
-"""The messages that only the runner may send."""
+"""The messages that only the runner may send to the node of a pattern. `Terminate` and `Exit` are for adapters."""
+
+
+# Errors.
 
 
 class ErrorCode(IntEnum):
@@ -130,11 +150,11 @@ class ErrorCode(IntEnum):
     TXN_CONFLICT = 30
 
 
-INDEFINITE = frozenset({ErrorCode.TIMEOUT, ErrorCode.CRASH})
+INDEFINITE_ERRORS = frozenset({ErrorCode.TIMEOUT, ErrorCode.CRASH})
 """After these errors the operation may have taken effect. After any other ErrorCode it has not."""
 
-OUTAGES = frozenset({ErrorCode.NODE_NOT_FOUND, ErrorCode.TEMPORARILY_UNAVAILABLE, ErrorCode.MALFORMED_REQUEST})
-"""Definite errors that a healthy system does not return."""
+OUTAGE_ERRORS = frozenset({ErrorCode.NODE_NOT_FOUND, ErrorCode.TEMPORARILY_UNAVAILABLE, ErrorCode.MALFORMED_REQUEST})
+"""Errors that show that the system is not serving, unlike a refusal such as PRECONDITION_FAILED."""
 
 
 def error_name(code: int) -> str:

@@ -1,8 +1,14 @@
-"""A node hosts the roles of a pattern on top of a runtime's `Host`.
+"""A node hosts the roles of a pattern. Its `Host` provides the clock, the disk and the output, real or simulated.
 
-On `init` the node loads its disk, then creates and starts its roles. Only then does it reply `init_ok` and handle the
-messages that arrived meanwhile. It runs until it is cancelled, crashes at an armed point, fails to sync, or a role
-raises an unexpected exception.
+The runtime calls `run` once, and `receive` for each line of input. The node then goes through three stages:
+
+- Until the message `init` tells the node its name, it only queues lines in `_early_lines`.
+- On `init` it loads its disk, and creates and starts its roles. Replies to RPCs already reach a role that is starting,
+  but messages for handlers wait in the `WorkerPool`.
+- It replies `init_ok`, and handles the messages that have waited and all further ones.
+
+The node runs until it is cancelled, a fault crashes it, a sync fails, or a role raises an unexpected exception. A
+restart creates a new `Node` on the same disk. Each such life of a node is an *incarnation*.
 """
 
 from collections.abc import Awaitable, Callable
@@ -14,19 +20,23 @@ import msgspec
 import trio
 
 from chaosctl.errors import BadInput
-from chaosctl.node.calls import Backends, Incarnation, RoleCalls, Rpcs
-from chaosctl.node.dispatch import MAX_EARLY_MESSAGES, Dispatcher, OrderHandlers, Workers
-from chaosctl.node.events import Events
+from chaosctl.node.calls import RoleCalls
+from chaosctl.node.dispatch import ControlHandlers, Dispatcher
+from chaosctl.node.events import EventReporter
 from chaosctl.node.host import ArmedPoint, Host, NodeClock, Settings
+from chaosctl.node.incarnation import Backends, Incarnation
 from chaosctl.node.messages import Arm, Clock, Disarm, Disconnect, Disk, Error, Init, InitOk, Operator
 from chaosctl.node.pattern import Options, Pattern
-from chaosctl.node.points import Points
-from chaosctl.node.requests import Requests
+from chaosctl.node.points import PointTracker
+from chaosctl.node.requests import DuplicateFilter
 from chaosctl.node.role import Role
+from chaosctl.node.rpcs import PendingRpcs
 from chaosctl.node.seeds import LazyRandom
 from chaosctl.node.store import NodeStore
-from chaosctl.node.wire import Composer, envelope_decoder
+from chaosctl.node.wire import MessageEncoder, envelope_decoder
+from chaosctl.node.workers import MAX_EARLY_MESSAGES, WorkerPool
 
+# `Error` is here only to make a union. For a single class, msgspec would accept a body without a `type`.
 _decode_init = envelope_decoder((Init, Error))
 
 
@@ -38,20 +48,21 @@ class Node:
         self._pattern = pattern
         self._settings = settings
         self._backends = backends or Backends()
-        self._classes = pattern.role_classes(settings.broken)
+        self._role_classes = pattern.role_classes(settings.broken)
         self._options = _read_options(pattern, settings.options)
+
         self._nursery: trio.Nursery | None = None
         self._context = copy_context()
         self._init: Init | None = None
-        self._early: list[bytes] = []  # Lines received before the roles exist.
-        self._dropped = 0
-        self._dispatcher: Dispatcher | None = None
+        self._early_lines: list[bytes] = []  # Lines received before the roles exist.
+        self._dropped_early_count = 0  # Lines that did not fit there.
+        self._dispatcher: Dispatcher | None = None  # Exists from `init` until the node ends.
         self._has_ended = False
 
     async def run(self) -> None:
         """Run the node until cancelled. Unhandled exceptions of roles propagate from here."""
         async with trio.open_nursery() as self._nursery:
-            if self._init is not None:
+            if self._init is not None:  # It arrived before there was a nursery to start the roles in.
                 self._spawn(self._start, self._init)
             await trio.sleep_forever()
 
@@ -64,36 +75,41 @@ class Node:
 
     def _receive_early(self, line: bytes) -> None:
         """Start the node if the line is `init`, and otherwise queue the line."""
-        if self._init is None and (init := _read_init(line)) is not None:
+        init = _read_init(line) if self._init is None else None
+        if init is not None:
             self._init = init
-            if self._nursery is not None:  # The caller is the runtime, so switch to the node's context.
+            if self._nursery is not None:  # Otherwise `run` will start the roles.
+                # A new task copies the current context variables. They must be the node's, and not our caller's.
                 self._context.run(self._spawn, self._start, init)
-        elif len(self._early) < MAX_EARLY_MESSAGES:
-            self._early.append(line)
+        elif len(self._early_lines) < MAX_EARLY_MESSAGES:
+            self._early_lines.append(line)
         else:
-            self._dropped += 1
+            self._dropped_early_count += 1
 
     async def _start(self, init: Init) -> None:
+        """Create and start the roles that this node hosts, then answer `init`."""
         node = self._create_incarnation(init)
-        hosted = {name: self._classes[name] for name, hosts in node.placement.items() if node.node_id in hosts}
+        hosted = {name: self._role_classes[name] for name, hosts in node.placement.items() if node.node_id in hosts}
         calls = {name: RoleCalls(node, name, is_replicated=role.is_replicated) for name, role in hosted.items()}
         roles = {name: role(calls[name]) for name, role in hosted.items()}
 
-        workers = Workers(self._spawn, node.events.drop)
-        self._dispatcher = Dispatcher(node, workers, roles, self._order_handlers(node, workers, roles))
-        self._spawn(node.store.commit_forever, partial(self._fail, node.events))
+        workers = WorkerPool(self._spawn, node.events.count_dropped)
+        self._dispatcher = Dispatcher(node, workers, roles, self._control_handlers(node, workers, roles))
+        self._spawn(node.store.commit_forever, partial(self._report_and_crash, node.events))
 
-        for line in self._early:
+        for line in self._early_lines:
             self._dispatcher.receive(line)
-        self._early.clear()
-        if self._dropped:
-            node.events.problem(f"{self._dropped} messages were dropped: {MAX_EARLY_MESSAGES} waited for init already")
+        self._early_lines.clear()
+        if self._dropped_early_count:
+            node.events.report_problem(
+                f"{self._dropped_early_count} messages were dropped: {MAX_EARLY_MESSAGES} waited for init already"
+            )
 
         for role_calls in calls.values():
             await role_calls.open()
         for role in roles.values():
             await role.start()
-        node.transmit(node.composer.answer(init.src, InitOk(), init.msg_id))
+        node.transmit(node.encoder.encode_reply(init.src, InitOk(), init.msg_id))
         workers.open()
 
     def _create_incarnation(self, init: Init) -> Incarnation:
@@ -101,11 +117,12 @@ class Node:
         nodes = tuple(init.node_ids)
         if init.node_id not in nodes:
             raise BadInput(f"this node is called {init.node_id}, which is not one of {', '.join(nodes) or 'none'}")
+
         placement = self._pattern.place(init.node_ids, settings.placement or {})
-        composer = Composer(init.node_id, nodes, settings.incarnation)
+        encoder = MessageEncoder(init.node_id, nodes, settings.incarnation)
         store = NodeStore(self._host, settings.disk_sync, settings.lose_tail)
-        events = Events(settings, composer, store, self._transmit)
-        events.watch(self._host)
+        events = EventReporter(settings, encoder, store, self._transmit)
+        events.attach(self._host)
         return Incarnation(
             number=settings.incarnation,
             node_id=init.node_id,
@@ -115,28 +132,33 @@ class Node:
             random=LazyRandom(settings.seed, f"node/{init.node_id}/{settings.incarnation}"),
             host=self._host,
             clock=NodeClock(self._host),
-            composer=composer,
-            points=Points(self._host, settings.armed, events.report, self._end),
+            encoder=encoder,
+            points=PointTracker(self._host, settings.armed, report=events.report, crash=self._crash),
             store=store,
             events=events,
-            rpcs=Rpcs(),
-            requests=Requests(store),
+            rpcs=PendingRpcs(),
+            duplicates=DuplicateFilter(store),
             transmit=self._transmit,
             spawn=self._spawn,
             backends=self._backends,
         )
 
-    def _order_handlers(self, node: Incarnation, workers: Workers, roles: dict[str, Role]) -> OrderHandlers:
-        def operate(order: Operator) -> None:
+    def _control_handlers(self, node: Incarnation, workers: WorkerPool, roles: dict[str, Role]) -> ControlHandlers:
+        """Return what the node does with each message by which the runner injects a fault or ends it."""
+
+        def arm_point(arm: Arm) -> None:
+            node.points.arm(ArmedPoint(arm.name, arm.nth, arm.action, seen=arm.seen, stall=arm.stall))
+
+        def operate(operator: Operator) -> None:
             for role in roles.values():
-                workers.submit(partial(_run_operator_command, role), order)
+                workers.submit(partial(_run_operator_command, role), operator)
 
         return {
             Clock: lambda clock: node.clock.set(clock.rate, clock.offset, clock.drifted),
             Disk: node.store.set_fault,
-            Disconnect: lambda order: self._backends.disconnect(heal=order.heal),
+            Disconnect: lambda disconnect: self._backends.disconnect(heal=disconnect.heal),
             Disarm: lambda _: node.points.disarm(),
-            Arm: lambda arm: node.points.arm(ArmedPoint(arm.name, arm.nth, arm.action, arm.seen, arm.stall)),
+            Arm: arm_point,
             Operator: operate,
         }
 
@@ -149,33 +171,39 @@ class Node:
         self._nursery.start_soon(self._run_task, function, *arguments)
 
     async def _run_task(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
+        """Run a task of the node, and silence the node at once if the task fails or is cancelled.
+
+        Other tasks may still run for a moment while trio cancels them. A killed process would send nothing more, so
+        they must not either.
+        """
         is_done = False
         try:
             await function(*arguments)
             is_done = True
         finally:
-            if not is_done:  # Failed or cancelled. Like a killed process, the node must send nothing more.
+            if not is_done:
                 self._has_ended = True
                 self._dispatcher = None
 
-    async def _fail(self, events: Events, why: str) -> None:
-        events.problem(why)
-        await self._end(why)
+    async def _report_and_crash(self, events: EventReporter, why: str) -> None:
+        events.report_problem(why)
+        await self._crash(why)
 
-    async def _end(self, why: str) -> None:
+    async def _crash(self, why: str) -> None:
         self._has_ended = True
         self._dispatcher = None
         await self._host.crash(why)
 
 
-def _read_options(pattern: Pattern, given: dict[str, Any]) -> Options:
+def _read_options(pattern: Pattern, options: dict[str, Any]) -> Options:
     try:
-        return msgspec.convert(given, pattern.options)
+        return msgspec.convert(options, pattern.options)
     except msgspec.ValidationError as error:
         raise BadInput(f"options of {pattern.name}: {error}") from error
 
 
 def _read_init(line: bytes) -> Init | None:
+    """Return the line's message if it is `init`."""
     try:
         envelope = _decode_init(line)
     except msgspec.DecodeError:
@@ -186,5 +214,5 @@ def _read_init(line: bytes) -> Init | None:
     return envelope.body
 
 
-async def _run_operator_command(role: Role, order: Operator) -> None:
-    await role.on_operator(order.command, order.arguments)
+async def _run_operator_command(role: Role, operator: Operator) -> None:
+    await role.on_operator(operator.command, operator.arguments)

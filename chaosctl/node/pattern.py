@@ -1,6 +1,14 @@
-"""`Pattern` declares a system under test: its roles, their placement, its options and its checks.
+"""`Pattern` declares a system under test: its roles, the nodes that host them, its options and its checks.
 
-The annotated types, such as `Timeout`, tell validation and the runner what an option means.
+    COUNTER = Pattern(name="counter", summary="...", roles={"counter": Counter}, workloads=("counter",), checks=())
+
+A pattern's options are a subclass of `Options`. Their annotated types, such as `Timeout`, tell chaosctl what an option
+means. For example, an experiment may configure a slow network. chaosctl then raises the default of each `Timeout`,
+`Interval` and `Pause`, so that the pattern still works without faults (experiment/timeouts.py).
+
+A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find it.
+
+The module ends with `load_pattern`, and with the names of the database servers that some patterns use.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -12,22 +20,23 @@ import msgspec
 
 from chaosctl.errors import BadInput
 from chaosctl.node.role import Role
-from chaosctl.registry import activate_file, is_own_file, load, load_own
+from chaosctl.registry import load, load_user_object
+from chaosctl.user_code import activate_file, is_user_file
 
 Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 """An option in seconds; the experiment file writes it as a string with a unit ("50ms")."""
 
 Timeout = Annotated[float, msgspec.Meta(gt=0, title="timeout", extra={"unit": "seconds"})]
-"""How long a node waits for another one. It must be longer than a round trip; its default grows on a slow network."""
+"""How long a node waits for another one. It must be longer than a round trip."""
 
 Interval = Annotated[float, msgspec.Meta(gt=0, title="interval", extra={"unit": "seconds"})]
-"""Time until something happens again, such as a heartbeat. It is never too short; its default grows with timeouts."""
+"""Time until a node does something again, such as a heartbeat. Unlike a timeout, it may be below a round trip."""
 
 Pause = Annotated[float, msgspec.Meta(ge=0, title="pause", extra={"unit": "seconds"})]
 """An Interval that may be zero."""
 
 Rate = Annotated[float, msgspec.Meta(ge=0, lt=1)]
-"""How far a clock's rate may be from true time, as a share."""
+"""How far a clock's rate may be from true time: 0.1 allows a clock to run 10 % fast or slow."""
 
 Placement = dict[str, list[str]]
 """Role name to the nodes that host it, in the order of the node list."""
@@ -45,6 +54,7 @@ MESSAGE_BROKER = "message-broker"
 """The broker's name as the target of a fault."""
 
 SERVER_SUFFIX = "-db"
+"""Turns a node's name into that of its database server."""
 
 
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
@@ -54,7 +64,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         """Return the quorum sizes for an election and for a decision (Paxos: phases 1 and 2), by default `usual`."""
         return usual, usual
 
-    def lingers(self) -> float:
+    def minority_serving_s(self) -> float:
         """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""
         return 0.0
 
@@ -73,20 +83,24 @@ class Pattern:
     """Names of the checks that run after every experiment."""
     options: type[Options] = Options
 
+    # Where the roles run.
+
     placement: Callable[[list[str]], Placement] | None = None
     """Computes the default placement from the list of nodes. None: every role runs on every node."""
-    apart: str | None = None
+    dedicated_role: str | None = None
     """If an experiment places this role, the other roles default to the remaining nodes."""
-    beside: Mapping[str, str] = field(default_factory=dict)
+    colocated_with: Mapping[str, str] = field(default_factory=dict)
     """Maps a role to another role that must run on the same node."""
-    everywhere: tuple[str, ...] = ()
+    roles_on_every_node: tuple[str, ...] = ()
     """Roles that must be on every node. The only role of a pattern must be, too."""
     serving_role: str | None = None
     """The role that clients talk to; None: they talk to every node."""
     database_role: str | None = None
     """The role whose nodes have a database that may be a server. The options are DatabaseOptions then."""
     broker_role: str | None = None
-    """The role that keeps its own keys in the message broker, if there is one."""
+    """The role whose store lives in the message broker instead of on its node, if the options use a broker."""
+
+    # What faults, checks and metrics must know about leaders and quorums.
 
     leader_event: str | None = None
     """The event by which a node reports that it is leader. Required for faults that target `leader`."""
@@ -99,66 +113,85 @@ class Pattern:
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
-    grace: float = 2.0
-    """Seconds after the last fault within which it must serve again."""
-    settle: float | None = None
-    """Seconds without requests that replicas and messages in transit need before the final reads.
+    # How it is tested.
 
-    None: a built-in pattern needs none. Any other gets its `grace`, or the workload's settle time if that is longer.
+    grace: float = 2.0
+    """Seconds after the last fault within which the system must serve again."""
+    settle: float | None = None
+    """Seconds without requests that replicas and messages in transit need before clients read the final state.
+
+    With None, a built-in pattern needs no such time. A pattern in a file of the user then gets its `grace`, or the
+    settle time of the workload if that is longer.
     """
     broken: Mapping[str, type[Role]] = field(default_factory=dict)
     """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
     states: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The allowed state changes of a transaction or message: for each event, those that may follow on that node."""
     sometimes: tuple[str, ...] = ()
-    """Rare events that the long tests must cover at least once."""
+    """Events that only some runs produce. The long tests must see each of them, or they have missed a code path."""
 
     def servers(self, options: Mapping[str, object], placement: Mapping[str, Sequence[str]]) -> dict[str, Backend]:
         """Return which nodes have a database server of which kind."""
         if self.database_role is None:
             return {}
-        given = msgspec.convert({"backend": options.get("backend", "embedded")}, DatabaseOptions)
-        return given.backends(placement[self.database_role])
+        database_options = msgspec.convert({"backend": options.get("backend", "embedded")}, DatabaseOptions)
+        return database_options.backends(placement[self.database_role])
 
     def broker(self, options: Mapping[str, Any]) -> BrokerSync | None:
         """Return the sync policy of the message broker, or None if the options use no broker."""
+        if options.get("broker", "embedded") == "embedded":
+            return None
         sync: BrokerSync = options.get("broker_sync", "default")
-        return None if options.get("broker", "embedded") == "embedded" else sync
+        return sync
 
-    def place(self, nodes: list[str], given: Mapping[str, list[str]]) -> Placement:
-        """Complete the experiment's placement, `given`, with the pattern's defaults."""
-        beside_given = {role: given[partner] for role, partner in self.beside.items() if partner in given}
-        given = {**beside_given, **given}
-        taken = given.get(self.apart, []) if self.apart else []
-        if self.placement is not None and not taken:
-            return {**self.placement(nodes), **given}
-        remaining = [node for node in nodes if node not in taken]
-        return {role: list(remaining) for role in self.roles} | given
+    def place(self, nodes: list[str], configured: Mapping[str, list[str]]) -> Placement:
+        """Return the nodes of every role. `configured` has the roles that the experiment places itself.
 
-    def misplaced(self, nodes: list[str], placement: Placement) -> Iterator[tuple[str, str]]:
+        A role that must be `colocated_with` a configured role follows that role. The remaining roles get the pattern's
+        default `placement`, or else every node. But if the experiment places the `dedicated_role`, they get the other
+        nodes: with that role on n1, they run on n2 and n3.
+        """
+        colocated = {role: configured[other] for role, other in self.colocated_with.items() if other in configured}
+        fixed = colocated | dict(configured)  # Where both have a role, the experiment wins.
+
+        dedicated_nodes = fixed.get(self.dedicated_role, []) if self.dedicated_role else []
+        if self.placement is not None and not dedicated_nodes:
+            return self.placement(nodes) | fixed
+        other_nodes = [node for node in nodes if node not in dedicated_nodes]
+        return {role: list(other_nodes) for role in self.roles} | fixed
+
+    def placement_errors(self, nodes: list[str], placement: Placement) -> Iterator[tuple[str, str]]:
         """Yield (role, error message) for each role whose placement cannot work."""
         for role, hosts in placement.items():
-            missing = [node for node in nodes if node not in hosts]
-            alone = [node for node in hosts if role in self.beside and node not in placement[self.beside[role]]]
+            must_be_everywhere = role in self.roles_on_every_node or len(self.roles) == 1
+            without_role = [node for node in nodes if node not in hosts]
+            partner = self.colocated_with.get(role)
+            without_partner = [node for node in hosts if partner is not None and node not in placement[partner]]
+
             if not hosts:
                 yield role, f"No node is left for the role {role}. Add a node."
-            elif missing and (role in self.everywhere or len(self.roles) == 1):
-                yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(missing)}."
-            elif alone:
-                yield role, f"{role} needs the role {self.beside[role]} on its own node, also on {', '.join(alone)}."
+            elif must_be_everywhere and without_role:
+                yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(without_role)}."
+            elif without_partner:
+                yield role, f"{role} needs the role {partner} on its own node, also on {', '.join(without_partner)}."
 
     def all_role_classes(self) -> tuple[type[Role], ...]:
         """Return the classes of all roles, and of all broken variants."""
         return (*self.roles.values(), *self.broken.values())
 
     def role_classes(self, broken: str | None) -> dict[str, type[Role]]:
-        """Return the class of each role, with the `broken` variant substituted. Raises BadInput if it is unknown."""
+        """Return the class of each role, with the `broken` variant substituted. Raises BadInput if it is unknown.
+
+        A variant is a subclass of the role that it breaks, and so replaces that role. Its `companion_variants` replace
+        further roles in the same way.
+        """
         if broken is None:
             return dict(self.roles)
         if broken not in self.broken:
             raise BadInput(f'{self.name} has no broken variant "{broken}". Valid: {", ".join(self.broken) or "none"}')
+
         variant = self.broken[broken]
-        replacements = (variant, *variant.also)
+        replacements = (variant, *variant.companion_variants)
         classes = {}
         for name, role in self.roles.items():
             subclasses = [replacement for replacement in replacements if issubclass(replacement, role)]
@@ -177,8 +210,8 @@ class DatabaseOptions(Options, frozen=True):
     def backends(self, nodes: Sequence[str]) -> dict[str, Backend]:
         """Return the kind of server of each node, omitting nodes with an embedded database."""
         kinds: list[Backend] = self.backend if isinstance(self.backend, list) else [self.backend]
-        assigned = {node: kinds[number % len(kinds)] for number, node in enumerate(nodes)}
-        return {node: kind for node, kind in assigned.items() if kind != "embedded"}
+        backend_by_node = {node: kinds[number % len(kinds)] for number, node in enumerate(nodes)}
+        return {node: kind for node, kind in backend_by_node.items() if kind != "embedded"}
 
 
 class Variants(Mapping[str, type[Role]]):
@@ -207,9 +240,11 @@ class Variants(Mapping[str, type[Role]]):
 
 def load_pattern(name: str) -> Pattern:
     """Return a built-in pattern, or the one in a file of the user. Raises BadInput if that file is invalid."""
-    if is_own_file(name):
+    if is_user_file(name):
         activate_file(name)
-        return cast("Pattern", load_own(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern)))
+        return cast(
+            "Pattern", load_user_object(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern))
+        )
     import_paths = load("chaosctl.patterns:PATTERNS")  # Loaded late, because the patterns import this module.
     return cast("Pattern", load(import_paths[name]))
 

@@ -1,8 +1,13 @@
 """Named points, at which a fault can crash or stall a node at an exact step of its protocol.
 
 Each call of a role that sends or syncs has two points. For example, `store.sync("vote")` in the role `voter` passes
-`voter.vote:pre` and `voter.vote:post`. Passes are counted across restarts. At an armed point the node reports to the
-runner and then acts by itself, so the result does not depend on timing.
+`voter.vote:pre` and `voter.vote:post`.
+
+A fault *arms* a point: it tells the node in advance what to do there, such as "crash at the third pass". The node
+reports that pass to the runner and then acts by itself, so the result does not depend on timing.
+
+Passes are counted across restarts. If the node passed the point twice before a crash, its first pass after the restart
+is the third. The host keeps these counts, because the node's memory does not survive.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -29,6 +34,7 @@ class Point(NamedTuple):
     @staticmethod
     @lru_cache(maxsize=4096)
     def of(role: str, call: str) -> "Point":
+        """Return the names of a role's call, such as `voter.vote:pre` and `voter.vote:post`."""
         return Point(f"{role}.{call}:pre", f"{role}.{call}:post")
 
     @staticmethod
@@ -38,8 +44,8 @@ class Point(NamedTuple):
         return Point.of(role, f"{call}.{tag_of(kind)}")
 
 
-class Points:
-    """Counts the points that one incarnation passes, and acts at the armed ones.
+class PointTracker:
+    """Counts the points that a node passes until its next crash, and acts at the armed ones.
 
     `report` sends a message to the runner. `crash` kills the node and does not return.
     """
@@ -54,11 +60,12 @@ class Points:
         self._host = host
         self._report = report
         self._crash = crash
-        self._earlier_counts = dict(host.recall_points())
-        self._counts: dict[str, int] = {}
+        self._earlier_counts = dict(host.recall_points())  # Passes before the last restart, by point.
+        self._counts: dict[str, int] = {}  # Passes since then.
         self._armed: dict[str, list[ArmedPoint]] = {}
-        self._wildcards: list[tuple[int, ArmedPoint]] = []  # Each with the `_total_passes` at which it is due.
-        self._total_passes = 0  # Passes of all armed points.
+        self._wildcards: list[_Wildcard] = []
+        # Passes of all points together, counted while they or a wildcard are armed. Wildcards are due by this number.
+        self._total_passes = 0
         for point in armed:
             self.arm(point)
 
@@ -70,32 +77,46 @@ class Points:
         """Arm a point. Its earlier passes count towards `nth`, except for `EVERY_POINT`."""
         if armed.name == EVERY_POINT:
             due_at = EVERY_PASS if armed.nth == EVERY_PASS else self._total_passes + armed.nth
-            self._wildcards.append((due_at, armed))
+            self._wildcards.append(_Wildcard(due_at, armed))
             return
         self._earlier_counts[armed.name] = max(armed.seen, self._earlier_counts.get(armed.name, 0))
         self._armed.setdefault(armed.name, []).append(armed)
-        if passed := self._counts.get(armed.name, 0):  # Passes are saved only while armed, so catch up.
-            self._host.record_point(armed.name, self._earlier_counts[armed.name] + passed)
+        passes = self._counts.get(armed.name, 0)
+        if passes:  # `reach` saves a count only while its point is armed, so the host does not know of these yet.
+            self._host.record_point(armed.name, self._earlier_counts[armed.name] + passes)
 
     async def reach(self, name: str) -> None:
         """Count a pass. Yields to other tasks only if a stall or a crash is due."""
-        count = self._counts[name] = self._counts.get(name, 0) + 1
+        count = self._counts.get(name, 0) + 1
+        self._counts[name] = count
         if not self._wildcards and name not in self._armed:
             return
+
         nth = self._earlier_counts.get(name, 0) + count
-        self._host.record_point(name, nth)  # Save first, or the node would crash here after every restart.
+        # Save the count before acting. If a crash lost it, this pass would be the nth again after every restart.
+        self._host.record_point(name, nth)
         self._total_passes += 1
+
         due = [armed for armed in self._armed.get(name, ()) if armed.nth in (nth, EVERY_PASS)]
-        due += [armed for due_at, armed in self._wildcards if due_at in (self._total_passes, EVERY_PASS)]
+        due += [wildcard.armed for wildcard in self._wildcards if wildcard.due_at in (self._total_passes, EVERY_PASS)]
         for armed in due:
             await self._act(armed, name, nth)
 
     async def _act(self, armed: ArmedPoint, name: str, nth: int) -> None:
+        """Report the pass to the runner, and then crash or stall if the armed point says so."""
         report = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
         if armed.name == EVERY_POINT and armed.nth != EVERY_PASS:
-            report["armed"] = armed.nth
+            report["armed"] = armed.nth  # Tells the runner which of several wildcards was due.
         self._report(report)
         if armed.action == "crash":
             await self._crash(f"crash at {name}#{nth}")
         elif armed.action == "stall":
             await self._host.sleep(armed.stall)
+
+
+class _Wildcard(NamedTuple):
+    """An armed `EVERY_POINT`."""
+
+    due_at: int
+    """The total number of passes at which it acts, or EVERY_PASS."""
+    armed: ArmedPoint

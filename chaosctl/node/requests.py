@@ -1,11 +1,14 @@
 """At-most-once execution of client requests, although the network may duplicate them.
 
-A client numbers its requests and sends one at a time, so a node only needs to remember each client's highest number.
-Three rules work together:
+A client numbers its requests and sends one at a time, so a node only needs to remember each client's highest number. A
+duplicate can arrive in three situations, and each has its own defence:
 
-- Within one incarnation, a role sees each request once (`Requests.is_first_delivery`).
-- A refusal is on disk before the client learns of it, so a late duplicate cannot succeed (`Requests.refuse`).
-- A role stores the request's number in the same sync as its effect (`is_new`), or in its replicated state.
+- The node has not restarted since the original. `DuplicateFilter.admit` remembers the number in memory, and the role
+  never sees the duplicate.
+- The node refused the original, and restarted. The client believes that the request failed, so the duplicate must not
+  succeed. `DuplicateFilter.record_refusal` has put the number on disk before the refusal was sent.
+- The node executed the original, and restarted. The role must have stored the number in the same sync as the request's
+  changes. It calls `claim_request` for that, or keeps the number in its replicated state.
 
 Birrell and Nelson, "Implementing Remote Procedure Calls" (1984); Ongaro, "Consensus: Bridging Theory and Practice"
 (2014), section 6.3.
@@ -13,7 +16,7 @@ Birrell and Nelson, "Implementing Remote Procedure Calls" (1984); Ongaro, "Conse
 
 from typing import TYPE_CHECKING, TypeVar
 
-from chaosctl.node.messages import INDEFINITE, Message, Request
+from chaosctl.node.messages import INDEFINITE_ERRORS, Message, Request
 from chaosctl.node.role import Store
 from chaosctl.node.wire import encode, tag_of, value_decoder
 
@@ -21,62 +24,70 @@ if TYPE_CHECKING:  # Patterns import this module, and must load without trio.
     from chaosctl.node.store import NodeStore
 
 
-R = TypeVar("R", bound=Request)
+RequestT = TypeVar("RequestT", bound=Request)
 
 
-def is_new(store: Store, request: Message) -> bool:
-    """Return whether the role has not executed this request yet, and mark it as executed.
+def claim_request(store: Store, request: Message) -> bool:
+    """Mark a request as executed and return True, or return False if the role has executed it before.
 
-    The caller must sync before it replies, or sends any other message that results from the request.
+    The mark is only in memory until the next sync. So the caller must sync before it replies, or sends any other
+    message that results from the request.
     """
-    client, number = name_of(request)
-    if number <= store.get(f"seen/{client}", int, -1):
+    client, msg_id = request_id_of(request)
+    if msg_id <= store.get(f"seen/{client}", int, -1):
         return False
-    store.put(f"seen/{client}", number)
+    store.put(f"seen/{client}", msg_id)
     return True
 
 
-def name_of(request: Message) -> tuple[str, int]:
+def request_id_of(request: Message) -> tuple[str, int]:
     """Return the original client and msg_id of a request, even if a node has forwarded it."""
     if isinstance(request, Request) and request.client:
         return request.client, request.client_msg_id
     return request.src, request.msg_id or 0
 
 
-def for_client(body: R, request: Message) -> R:
+def on_behalf_of(body: RequestT, request: Message) -> RequestT:
     """Give `body` the identity of the client's `request`, so that its receiver detects duplicates. Returns `body`."""
-    body.client, body.client_msg_id = name_of(request)
+    body.client, body.client_msg_id = request_id_of(request)
     return body
 
 
-class Requests:
-    """Filters duplicates of requests that this incarnation has seen, or that any incarnation has refused."""
+class DuplicateFilter:
+    """Filters duplicates of requests that the node has seen since its start, or has ever refused."""
 
     def __init__(self, store: "NodeStore") -> None:
         self._store = store
-        self._highest_seen: dict[str, int] = {}
+        self._highest_seen: dict[str, int] = {}  # By `_refusal_key`, so for each type of request and each client.
 
-    def is_first_delivery(self, request: Request) -> bool:
-        """Record a request and return whether it is new. One without a msg_id always is."""
-        client, number = name_of(request)
-        if not number:
+    def admit(self, request: Request) -> bool:
+        """Record a request and return True, or return False if it is a duplicate.
+
+        A request without a msg_id cannot be recognised again, so it is always admitted.
+        """
+        client, msg_id = request_id_of(request)
+        if not msg_id:
             return True
-        key = _key(request, client)
-        if number <= self._highest_seen.get(key, 0):
+        key = _refusal_key(request, client)
+        if msg_id <= self._highest_seen.get(key, 0):
             return False
         last_refused = self._store.memory.get(key)
-        if last_refused is not None and number <= value_decoder(int)(last_refused):
+        if last_refused is not None and msg_id <= value_decoder(int)(last_refused):
             return False
-        self._highest_seen[key] = number
+        self._highest_seen[key] = msg_id
         return True
 
-    async def refuse(self, request: Message, code: int) -> None:
-        """Durably record a definite refusal of a `Request`. Does nothing for other errors and messages."""
-        if isinstance(request, Request) and code not in INDEFINITE:
-            client, number = name_of(request)
-            self._store.write(_key(request, client), encode(number))
+    async def record_refusal(self, request: Message, code: int) -> None:
+        """Put on disk that the node refuses a `Request`. Does nothing for other messages.
+
+        It also does nothing for an indefinite error such as a timeout. The client then knows that the request may still
+        take effect, so a duplicate that succeeds breaks no promise.
+        """
+        if isinstance(request, Request) and code not in INDEFINITE_ERRORS:
+            client, msg_id = request_id_of(request)
+            self._store.write(_refusal_key(request, client), encode(msg_id))
             await self._store.sync()
 
 
-def _key(request: Request, client: str) -> str:
+def _refusal_key(request: Request, client: str) -> str:
     return f"/refused/{tag_of(type(request))}/{client}"  # Keys of roles never start with a slash.

@@ -11,6 +11,12 @@
             await self.reply(add, AddOk())
 
 Handlers run at the same time: after an `await`, another one may have changed the role's state.
+
+The *store* is a role's private key-value storage. Only the patterns about transactions and messaging also need the
+`Database` and the `MessageBroker`.
+
+Calls that write take a `point`, a name for that step of the protocol. With `sync("vote")` in the role `voter`, an
+experiment can crash the node exactly at `voter.vote:pre` or `voter.vote:post`.
 """
 
 from collections.abc import Awaitable, Callable, Coroutine
@@ -30,10 +36,11 @@ else:
     OptionsT_co = TypeVar("OptionsT_co", covariant=True)
 
 T = TypeVar("T")
-M = TypeVar("M", bound=Message)
+MessageT = TypeVar("MessageT", bound=Message)
 Arguments = TypeVarTuple("Arguments")
-Then = Callable[[], None]
-"""A callback that runs atomically with a database write: its durable events survive exactly if the write does."""
+
+WriteCallback = Callable[[], None]
+"""A callback that emits the durable events of a database write. They survive a crash exactly if the write does."""
 
 
 class Role(Generic[OptionsT_co]):
@@ -50,10 +57,13 @@ class Role(Generic[OptionsT_co]):
     """
 
     is_replicated: ClassVar[bool] = False
-    """Other nodes hold all that this role writes, so it may reply before its own sync."""
+    """Whether other nodes hold all that this role writes, so that it may reply before its own sync.
+
+    For any other role, the node reports such an early reply to the checks.
+    """
     violates: ClassVar[str] = ""
-    """For a broken variant: the check that it must fail."""
-    also: ClassVar[tuple[type["Role"], ...]] = ()
+    """For a broken variant, a subclass with one deliberate bug: the check that must find this bug."""
+    companion_variants: ClassVar[tuple[type["Role"], ...]] = ()
     """For a broken variant: replacements for other roles that have the same bug."""
 
     def __init__(self, calls: "Calls") -> None:
@@ -75,7 +85,7 @@ class Role(Generic[OptionsT_co]):
         """Load state from disk and spawn background tasks. Runs at each start of the node, before any handler."""
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
-        """Handle a command of an `operator` fault. The default ignores it."""
+        """Handle an administrator's command, which an `operator` fault sends. The default ignores it."""
 
     async def send(self, dest: str, body: Message) -> None:
         """Send a message, which may be lost, delayed or duplicated. Blocks only during a `stall` fault."""
@@ -85,7 +95,7 @@ class Role(Generic[OptionsT_co]):
         """Send `body` to the sender of `request`, with `in_reply_to` set."""
         await self._calls.reply(request, body)
 
-    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[M]) -> M:
+    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT:
         """Send a request and return its reply, of type `answer`.
 
         Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds.
@@ -105,16 +115,20 @@ class Role(Generic[OptionsT_co]):
         return self._calls.now()
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
-        """Report an event; a durable one is stored with the next sync, and sent when that completes.
+        """Report an event to the checks and metrics.
 
-        An event that no check or metric reads needs no type: `self.emit("resent", to="n2")`.
+        Pass `durable=True` for an event that describes a write, such as "accepted". The node stores it with the next
+        sync and sends it afterwards, so the checks see the event exactly if the write reached the disk.
+
+        An event that no check or metric reads needs no class: `self.emit("resent", to="n2")`.
         """
         self._calls.emit(event, durable=durable, **fields)
 
     def spawn(self, task: Callable[[*Arguments], Awaitable[None]], *arguments: *Arguments) -> None:
         """Run `task(*arguments)` in the background until it returns or the node stops. An exception ends the node."""
-        if isinstance(task, Coroutine):  # As asyncio wants it. Raise here, where the traceback has the caller's line.
-            task.close()
+        # Users of asyncio tend to pass a coroutine. Raise here, where the traceback still has the caller's line.
+        if isinstance(task, Coroutine):
+            task.close()  # Or Python would also warn that it was never awaited.
             raise TypeError("write spawn(task, argument), not spawn(task(argument))")
         self._calls.spawn(lambda: task(*arguments))
 
@@ -162,10 +176,11 @@ class Transaction(Protocol):
         Returns the whole table without a cursor, after a restart, and on a database server. Takes no locks.
         """
 
-    async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
+    async def prepare(self, point: str = "prepare", then: WriteCallback | None = None) -> None:
         """Make the writes durable without committing them, like `XA PREPARE`.
 
-        The transaction stays in doubt, and keeps its locks, until `Database.commit_prepared` or `rollback_prepared`.
+        The transaction is then *in doubt*: it keeps its locks, even across a crash, until `Database.commit_prepared` or
+        `rollback_prepared` ends it. `then` runs together with the write.
         """
 
 
@@ -183,10 +198,14 @@ class Database(Protocol):
         Pass the global transaction ID `gid` if you will prepare it. Raises RpcError if the server is unreachable.
         """
 
-    async def commit_prepared(self, gid: str, point: str = "commit-prepared", then: Then | None = None) -> bool:
+    async def commit_prepared(
+        self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
+    ) -> bool:
         """Commit a prepared transaction durably. Return False if `gid` is not in doubt here."""
 
-    async def rollback_prepared(self, gid: str, point: str = "rollback-prepared", then: Then | None = None) -> bool:
+    async def rollback_prepared(
+        self, gid: str, point: str = "rollback-prepared", then: WriteCallback | None = None
+    ) -> bool:
         """Roll back a prepared transaction durably. Return False if `gid` is not in doubt here."""
 
     def prepared(self) -> list[str]:
@@ -200,12 +219,13 @@ class MessageBroker(Protocol):
     """
 
     async def publish(self, queue: str, body: Message, name: str, point: str = "publish") -> bool:
-        """Publish a message under a unique `name`, and return whether the broker acknowledged it.
+        """Publish a message under a unique `name`, and return whether the broker has acknowledged it.
 
-        The embedded broker never does. Raises RpcError if the broker is unreachable or the outcome is unknown.
+        The embedded broker stores nothing, so it always returns False. Raises RpcError if a real broker is unreachable
+        or the outcome is unknown.
         """
 
-    def subscribe(self, queue: str, kind: type[M], take: Callable[[M], Awaitable[bool]]) -> None:
+    def subscribe(self, queue: str, kind: type[MessageT], take: Callable[[MessageT], Awaitable[bool]]) -> None:
         """Pass the messages of a queue to `take` one at a time, repeating each until `take` returns True.
 
         With the embedded broker this does nothing: messages arrive at their ordinary handler.
@@ -231,7 +251,7 @@ class Calls(Protocol):
     def random(self) -> Random: ...
     async def send(self, dest: str, body: Message) -> None: ...
     async def reply(self, request: Message, body: Message) -> None: ...
-    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[M]) -> M: ...
+    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[MessageT]) -> MessageT: ...
     async def sleep(self, seconds: float) -> None: ...
     def timeout(self, seconds: float) -> AbstractContextManager[Any]: ...
     def now(self) -> float: ...

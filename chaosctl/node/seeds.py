@@ -8,14 +8,17 @@ from hashlib import blake2b
 from random import Random
 
 
-def stream(seed: int, purpose: str) -> Random:
-    """Return a new generator for a purpose such as "network". Equal arguments give equal numbers in any process."""
+def random_stream(seed: int, purpose: str) -> Random:
+    """Return a new generator for a purpose such as "network". Equal arguments give equal numbers in any process.
+
+    The seed comes from BLAKE2, because Python's own `hash` of a string differs between processes.
+    """
     digest = blake2b(f"{seed}/{purpose}".encode(), digest_size=8).digest()
-    return make(purpose, int.from_bytes(digest, "big"))
+    return generator_factory(purpose, int.from_bytes(digest, "big"))
 
 
 class LazyRandom:
-    """A `stream` that is created on first use. Seeding is slow, and many streams are never used."""
+    """A `random_stream` that is created on first use. Seeding is slow, and many streams are never used."""
 
     def __init__(self, seed: int, purpose: str) -> None:
         self._seed = seed
@@ -25,14 +28,17 @@ class LazyRandom:
     def __call__(self) -> Random:
         """Return the generator, the same each time."""
         if self._random is None:
-            self._random = stream(self._seed, self._purpose)
+            self._random = random_stream(self._seed, self._purpose)
         return self._random
 
 
-def plain(_purpose: str, seed: int) -> Random:
-    """The default for `make`."""
+def default_generator(_purpose: str, seed: int) -> Random:
+    """Return an ordinary generator. This is the default `generator_factory`."""
     return Random(seed)
 
 
-make: Callable[[str, int], Random] = plain
-"""Creates every generator. The determinism check replaces it to trace each random number."""
+generator_factory: Callable[[str, int], Random] = default_generator
+"""Creates every generator from its purpose and seed.
+
+The determinism check, which tests that a seed always gives the same run, replaces it to trace each random number.
+"""

@@ -1,9 +1,13 @@
-"""A node's key-value store: writes go to memory, and `sync` makes them durable with a group commit.
+"""A node's key-value store: writes go to memory, and `sync` makes them durable.
 
-`sync` waits for every earlier write, including those of other tasks. So it waits for a commit in progress even if
-nothing is dirty. Otherwise the handler of a duplicate request could reply before the original's write is on disk.
+One background task performs all commits, one at a time. Writes that are made during a commit collect in the next
+*batch*, and reach the disk together (a group commit). Cancelling a caller of `sync` never interrupts a commit.
 
-One task performs all commits. Cancelling a caller of `sync` therefore never interrupts a commit.
+`sync` waits for every earlier write, including those of other tasks. Suppose that a handler has written a key, and its
+commit is in progress. A duplicate of the same request finds the key in memory, writes nothing, and calls `sync`. It
+must wait for that commit too, or it would confirm a write that a crash can still lose.
+
+`NodeStore` holds the keys of the whole node, and applies the disk faults. `RoleStore` is one role's view of it.
 """
 
 from __future__ import annotations
@@ -18,8 +22,9 @@ from trio.lowlevel import ParkingLot
 
 from chaosctl.node.host import Host
 from chaosctl.node.messages import Disk
-from chaosctl.node.points import Point, Points
+from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.wire import encode, value_decoder
+from chaosctl.units import to_ns
 
 DATABASE_PREFIX = "db/"
 """Keys under `<role>/db/` belong to the role's embedded database, and are hidden from its store."""
@@ -38,16 +43,20 @@ class NodeStore:
     def __init__(self, host: Host, disk_sync: float, lost: int) -> None:
         self._host = host
         self.memory = host.disk.load(lost)
-        self._dirty: dict[str, bytes | None] = {}
-        self._pending = _Batch()  # The next commit, which will contain `_dirty`.
-        self._in_flight: _Batch | None = None
-        self._is_requested = False
-        self._committer = ParkingLot()
+        self._dirty: dict[str, bytes | None] = {}  # Writes that no commit has taken yet. None deletes the key.
+        self._next_batch = _Batch()  # The next commit, which will contain `_dirty`.
+        self._in_flight: _Batch | None = None  # The commit that the disk is working on.
+        self._is_commit_requested = False
+        self._idle_committer = ParkingLot()  # `commit_forever` sleeps here between commits.
+
         self._sync_s = disk_sync
         self._fault_delay_s = 0.0
-        self._fault_errno = 0
+        self._fault_errno: int | None = None
+
         self.before_commit: Callable[[], None] = lambda: None
+        """Runs just before each commit, which then includes what this callback writes."""
         self.after_commit: Callable[[int, int, int], None] = lambda _writes, _duration_ns, _late_ns: None
+        """Receives the number of writes, the duration of the commit, and how much longer it took than configured."""
 
     def write(self, key: str, value: bytes | None) -> None:
         """Set a key in memory, or delete it with None; the next sync makes it durable."""
@@ -59,16 +68,16 @@ class NodeStore:
 
     def track_write(self) -> None:
         """Attribute the latest write to the current handler, for `has_unsynced_write`."""
-        _last_write.set(self._pending)
+        _last_write.set(self._next_batch)
 
     def has_unsynced_write(self) -> bool:
-        """Return whether a crash now could lose a write of the current handler."""
+        """Return whether a crash now could lose a write of the current handler. The node asks this at each reply."""
         batch = _last_write.get()
-        return batch is not None and (batch is self._pending or batch is self._in_flight)
+        return batch is not None and (batch is self._next_batch or batch is self._in_flight)
 
     def when_durable(self, callback: Callable[[], None]) -> None:
         """Call `callback` once all writes so far are durable, before the waiting `sync` calls return."""
-        batch = self._pending if self._dirty else self._in_flight
+        batch = self._next_batch if self._dirty else self._in_flight
         if batch is None:
             callback()
         else:
@@ -76,34 +85,34 @@ class NodeStore:
 
     async def sync(self) -> None:
         """Wait until all writes so far are durable."""
-        batch = self._in_flight
         if self._dirty:
-            batch = self._pending
-            self._is_requested = True
-            self._committer.unpark()
-        if batch is not None:
-            await batch.waiting.park()
+            self._is_commit_requested = True  # If the committer is busy, it sees this after its current commit.
+            self._idle_committer.unpark()
+            await self._next_batch.waiters.park()
+        elif self._in_flight is not None:
+            await self._in_flight.waiters.park()
 
     def set_fault(self, disk: Disk) -> None:
         """Start or end a disk fault."""
         if disk.heal:
             self._fault_delay_s = 0.0
-            self._fault_errno = 0
+            self._fault_errno = None
         if disk.slow is not None:
             self._fault_delay_s = disk.slow
         if disk.fsync_error is not None:
-            self._fault_errno = errno.EIO if disk.fsync_error else 0
+            self._fault_errno = errno.EIO if disk.fsync_error else None
         if disk.full is not None:
-            self._fault_errno = errno.ENOSPC if disk.full else 0
+            self._fault_errno = errno.ENOSPC if disk.full else None
 
     async def commit_forever(self, fail: Callable[[str], Awaitable[None]]) -> None:
         """Commit on request. After an error the state of the disk is unknown, so `fail` must end the node."""
         while True:
-            if not self._is_requested:
-                await self._committer.park()
-            self._is_requested = False
+            if not self._is_commit_requested:
+                await self._idle_committer.park()
+            self._is_commit_requested = False
+
             self.before_commit()
-            batch, self._pending = self._pending, _Batch()
+            batch, self._next_batch = self._next_batch, _Batch()
             writes, self._dirty = self._dirty, {}
             self._in_flight = batch
             try:
@@ -111,29 +120,30 @@ class NodeStore:
             except OSError as failure:
                 await fail(f"sync failed: {failure}")
             self._in_flight = None
+
             for callback in batch.callbacks:
                 callback()
-            batch.waiting.unpark_all()
+            batch.waiters.unpark_all()
 
     async def _commit(self, writes: dict[str, bytes | None]) -> None:
-        if self._fault_errno:
+        if self._fault_errno is not None:
             raise OSError(self._fault_errno, os.strerror(self._fault_errno))
         start_ns = self._host.now_ns()
         expected_s = self._sync_s + self._fault_delay_s
         await self._host.disk.commit(writes, expected_s)
         duration_ns = self._host.now_ns() - start_ns
-        self.after_commit(len(writes), duration_ns, duration_ns - round(expected_s * 1e9))
+        self.after_commit(len(writes), duration_ns, duration_ns - to_ns(expected_s))
 
 
 class RoleStore:
     """Implements `role.Store` with the keys under `<role>/` of the node's store."""
 
-    def __init__(self, store: NodeStore, points: Points, role: str) -> None:
+    def __init__(self, store: NodeStore, points: PointTracker, role: str) -> None:
         self._store = store
         self._points = points
         self._role = role
         self._prefix = f"{role}/"
-        self.held = None
+        self.held = None  # Only a store on a server holds events back. See `incarnation.BackendStore.held`.
 
     async def open(self) -> None:
         """Do nothing: the node has already loaded the disk."""
@@ -157,10 +167,10 @@ class RoleStore:
         return {key: decode(memory[self._prefix + key]) for key in keys if not key.startswith(DATABASE_PREFIX)}
 
     async def sync(self, point: str = "sync") -> None:
-        name = Point.of(self._role, point)
-        await self._points.reach(name.pre)
+        crash_point = Point.of(self._role, point)
+        await self._points.reach(crash_point.pre)
         await self._store.sync()
-        await self._points.reach(name.post)
+        await self._points.reach(crash_point.post)
 
     def _full_key(self, key: str) -> str:
         if key.startswith(DATABASE_PREFIX):
@@ -172,5 +182,5 @@ class _Batch:
     """The tasks and callbacks that wait for one commit."""
 
     def __init__(self) -> None:
-        self.waiting = ParkingLot()
+        self.waiters = ParkingLot()
         self.callbacks: list[Callable[[], None]] = []

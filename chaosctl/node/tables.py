@@ -1,8 +1,15 @@
-"""The committed rows of the embedded database, and a feed of their changes like CouchDB's `_changes`.
+"""The committed rows of a node's embedded database, and a feed of their changes like CouchDB's `_changes`.
 
 A row's table is the part of its key before the first slash: "inbox/c1-7" is the row "c1-7" of the table "inbox".
-Reading one table does not touch the others, and reading its changes does not touch its other rows. So a role that
-polls does not slow down as the database grows.
+
+Some roles poll a table, and must not slow down as it grows. So each polled table has a list of the keys that were
+written, and a `Cursor` is an index into that list:
+
+    cursor = tables.cursor("inbox")
+    tables.write("inbox/c1-7", b"1")
+    tables.changed_keys("inbox", cursor)    # ["inbox/c1-7"]
+
+The lists are only in memory. After a restart, an older cursor is invalid, and the role must read the whole table.
 """
 
 from collections import defaultdict
@@ -17,6 +24,7 @@ class Cursor(NamedTuple):
     """A position among the changes of a table. It is valid until the node restarts."""
 
     incarnation: int
+    """How often the node had restarted when it created the cursor."""
     position: int
 
 
@@ -56,11 +64,12 @@ class Tables:
 
     def scan(self, prefix: str) -> dict[str, bytes]:
         """Return the rows whose keys start with `prefix`."""
+        # A prefix with a slash names its table. One without, such as "in", may match the keys of several tables.
         tables = [self._tables[_table_of(prefix)]] if "/" in prefix else list(self._tables.values())
         return {key: value for rows in tables for key, value in rows.items() if key.startswith(prefix)}
 
     def cursor(self, table: str) -> Cursor:
-        """Return the position after the last change of a table."""
+        """Return the position after the last change of a table. The first call starts the recording of its changes."""
         changed_keys = self._changed_keys.setdefault(table, [])
         return Cursor(self._incarnation, len(changed_keys))
 

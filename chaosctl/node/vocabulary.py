@@ -1,7 +1,13 @@
 """Finds the messages, events and points that a pattern uses, so that the triggers of faults can be validated.
 
-Patterns share message classes and do not list the ones they use. So this module starts at the role classes, follows the
-global names in their code, and inspects the classes and functions that it reaches.
+A trigger starts a fault when a node sends a message, emits an event, or reaches a *point*: a named write such as
+`store.sync("vote")`. A trigger such as `when = { message = "prepear" }` would never fire, and should be an error before
+the run starts. But patterns share message classes and do not list the ones they use. So this module works in two steps:
+
+- `_reachable` starts at the role classes and follows the global names in their code. The classes of messages and events
+  are among the objects that it reaches.
+- Points, and events without a class, are only strings in calls. `_reachable_calls` parses the source of the reached
+  classes and functions to find those. It sees only literals, and misses names that the code computes.
 """
 
 import ast
@@ -12,13 +18,13 @@ from functools import lru_cache
 from importlib.machinery import SourceFileLoader
 from types import CodeType, FunctionType, ModuleType
 
-from chaosctl.errors import own_files
+from chaosctl.error_messages import user_files
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, Message
 from chaosctl.node.role import Role
 from chaosctl.node.wire import tag_of
 
-POINT_CALLS = {
+DEFAULT_POINT_NAMES = {
     "sync": "sync",
     "transaction": "transaction",
     "prepare": "prepare",
@@ -41,40 +47,44 @@ def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
     """Return the sorted names of the events that these roles refer to by class, or emit by name."""
     kinds = {item for item in _reachable(roles) if isinstance(item, type) and issubclass(item, Event)}
     events = {tag_of(kind) for kind in kinds - {Event}}
-    for call in _calls(roles):
+    for call in _reachable_calls(roles):
         match call:
             case ast.Call(func=ast.Attribute(attr="emit"), args=[event, *_]):  # self.emit("voted")
-                events.update(_strings(event))
+                events.update(_string_literals(event))
             case ast.Call(args=[ast.Attribute(attr="emit"), event, *_]):  # partial(self.emit, "voted")
-                events.update(_strings(event))
+                events.update(_string_literals(event))
     return tuple(sorted(events))
 
 
 def disk_points(*roles: type[Role]) -> tuple[str, ...]:
     """Return the sorted names of the points at which these roles write to a store, database or broker."""
     points: set[str] = set()
-    for call in _calls(roles):
+    for call in _reachable_calls(roles):
         match call.func:
             case ast.Attribute(value=ast.Name(id="self")):
                 continue  # The role's own method, such as a proposer's `prepare`.
-            case ast.Attribute(attr="sync" | "transaction") if call.args:
-                points.update(_strings(call.args[0]))
-            case ast.Attribute(attr=method) if method in POINT_CALLS:
-                points.add(POINT_CALLS[method])
+            case ast.Attribute(attr="sync" | "transaction") if call.args:  # store.sync("vote")
+                points.update(_string_literals(call.args[0]))
+            case ast.Attribute(attr=method) if method in DEFAULT_POINT_NAMES:  # store.sync()
+                points.add(DEFAULT_POINT_NAMES[method])
     return tuple(sorted(points))
 
 
-def _calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
-    """Return all calls in the source of these roles and of what they use."""
+# Reading the source.
+
+
+def _reachable_calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
+    """Yield all calls in the source of these roles and of what they use."""
     for item in _reachable(roles):
         if isinstance(item, type | FunctionType):
-            yield from _calls_of(sys.modules[item.__module__]).get(item.__qualname__, ())
+            yield from _calls_by_definition(sys.modules[item.__module__]).get(item.__qualname__, ())
 
 
 @lru_cache(maxsize=256)
-def _calls_of(module: ModuleType) -> dict[str, list[ast.Call]]:
+def _calls_by_definition(module: ModuleType) -> dict[str, list[ast.Call]]:
     """Return the calls in each class and function of a module."""
-    loader = module.__loader__  # On another machine, only the loader has the user's files.
+    # On another machine, a file of the user is not on the disk, where `inspect` looks. Only its loader has the source.
+    loader = module.__loader__
     source = loader.get_source(module.__name__) if isinstance(loader, SourceFileLoader) else None
     body = ast.parse(source or inspect.getsource(module)).body
     return {
@@ -84,7 +94,7 @@ def _calls_of(module: ModuleType) -> dict[str, list[ast.Call]]:
     }
 
 
-def _strings(value: ast.expr) -> Iterator[str]:
+def _string_literals(value: ast.expr) -> Iterator[str]:
     """Yield the value of a string literal, or both values of `"a" if x else "b"`."""
     branches = [value.body, value.orelse] if isinstance(value, ast.IfExp) else [value]
     for branch in branches:
@@ -92,21 +102,33 @@ def _strings(value: ast.expr) -> Iterator[str]:
             yield branch.value
 
 
+# Following references from the roles.
+
+
 def _reachable(roles: tuple[type[Role], ...]) -> list[object]:
     """Return the roles and all that they refer to, transitively, except libraries and `chaosctl.node`."""
     packages = {role.__module__.partition(".")[0] for role in roles} | {"chaosctl"}
-    seen: dict[int, object] = {}
+    seen: dict[int, object] = {}  # By `id`, because some of the objects cannot be hashed.
     stack: list[object] = list(roles)
     while stack:
         item = stack.pop()
-        module = str(getattr(item, "__module__", ""))
-        is_own = getattr(sys.modules.get(module), "__file__", None) in own_files
-        is_library = not is_own and module.partition(".")[0] not in packages
-        if id(item) in seen or is_library or module.startswith("chaosctl.node."):
+        if id(item) in seen or not _is_pattern_code(item, packages):
             continue
         seen[id(item)] = item
         stack += _references(item)
     return list(seen.values())
+
+
+def _is_pattern_code(item: object, packages: set[str]) -> bool:
+    """Return whether an object is defined in one of these packages, or in a file of the user.
+
+    `chaosctl.node` does not count. Every role refers to it, but its own messages and syncs are not the pattern's.
+    """
+    module = str(getattr(item, "__module__", ""))
+    if module.startswith("chaosctl.node."):
+        return False
+    is_users_file = getattr(sys.modules.get(module), "__file__", None) in user_files
+    return is_users_file or module.partition(".")[0] in packages
 
 
 def _references(item: object) -> Iterator[object]:
@@ -114,11 +136,14 @@ def _references(item: object) -> Iterator[object]:
     if isinstance(item, type):
         yield from item.__mro__[1:]
         for member in vars(item).values():
-            yield getattr(member, "fget", getattr(member, "__func__", member))  # Unwraps properties and class methods.
+            function = getattr(member, "__func__", member)  # Unwraps a class method.
+            yield getattr(member, "fget", function)  # Unwraps a property.
     elif isinstance(item, FunctionType):
         names = set(_names_in(item.__code__))
         for value in (item.__globals__.get(name) for name in names):
-            if isinstance(value, ModuleType):  # A reference such as `messages.Place`.
+            if isinstance(value, ModuleType):
+                # For `messages.Place`, compiled code lists "messages" and "Place" as two unrelated names. So we try
+                # each name of the function as an attribute of the module.
                 yield from (getattr(value, name) for name in names if hasattr(value, name))
             else:
                 yield value
@@ -126,6 +151,7 @@ def _references(item: object) -> Iterator[object]:
 
 
 def _names_in(code: CodeType) -> Iterator[str]:
+    """Yield the global and attribute names that compiled code uses, including those of its nested functions."""
     yield from code.co_names
     for constant in code.co_consts:
         if isinstance(constant, CodeType):

@@ -1,23 +1,90 @@
-"""Accounts, and what clients ask of them: the same for all patterns of transactions.
+"""Bank and shop accounts: the data, messages and events that the five transaction patterns share.
 
-Accounts a0, a1, ... are spread over the nodes. A transfer moves money between two of them. A shop has accounts too: the
-stock, the sales and the revenue of each item, and the money of each customer. An order is a transfer between four
-accounts on three nodes. Neither goods nor money are made or lost.
+The bank has the accounts a0, a1, ..., which are spread over the nodes. A request changes several accounts, and each of
+these changes is called a *leg*. A transfer of 5 from a0 to a1 has two legs:
+
+    {"a0": -5, "a1": 5}
+
+The shop keeps its goods in accounts too. An order of the item i0 at a price of 5 has four legs, on three nodes:
+
+    {"wallet/c0": -5, "stock/i0": -1, "sold/i0": 1, "revenue/i0": 5}
+
+The legs of a request add up to zero, so the checks can tell when a pattern creates or loses money or goods. Two-phase
+commit, TCC, sagas, the outbox and message transactions differ in how they apply all legs of a request, or none.
+
+The module has the messages and events first, then the placement of accounts and the validation of requests. It ends
+with the functions that read and change balances in a node's database.
 """
 
 from collections.abc import Sequence
+from enum import StrEnum
 
 from msgspec import UNSET, UnsetType
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import DatabaseOptions
-from chaosctl.node.role import Database, Transaction
-
-COMMIT, ABORT, WAIT = "commit", "abort", "wait"
+from chaosctl.node.role import Database, Role, Transaction
 
 Effects = dict[str, int]
-"""What is added to the balance of each account."""
+"""Some or all legs of a request: the amount to add to each account."""
+
+
+class Outcome(StrEnum):
+    """The decision about a transaction, or `WAIT` while there is none."""
+
+    COMMIT = "commit"
+    ABORT = "abort"
+    WAIT = "wait"
+
+
+class Cause(StrEnum):
+    """Why a transaction was aborted. The metric abort-rate counts aborts by cause.
+
+    These are the rollback reasons of XA (X/Open, "Distributed Transaction Processing: The XA Specification", 1991), as
+    far as a pattern can tell them apart: a crashed, an isolated and a slow participant all look like a timeout.
+    """
+
+    BUSINESS_REFUSAL = "business-refusal"
+    """Too little money, sold out, or more than an account may hold."""
+    LOCK_TIMEOUT = "lock-timeout"
+    """A row was locked for too long, for example in a deadlock."""
+    PARTICIPANT_TIMEOUT = "participant-timeout"
+    """A participant did not vote, or answer its step, in time."""
+    PARTICIPANT_ERROR = "participant-error"
+    """A participant's database failed, for example with a full disk."""
+    BROKER_UNAVAILABLE = "broker-unavailable"
+    """The broker did not confirm the half message, which it hides from consumers until the sender has committed.
+
+    The sender therefore never began its local transaction.
+    """
+    CHECK_BACK = "check-back"
+    """The broker asked for the outcome before the local transaction had ended."""
+    COORDINATOR_RECOVERY = "coordinator-recovery"
+    """The coordinator crashed before it had decided."""
+    HEURISTIC_DECISION = "heuristic-decision"
+    """An operator decided in place of the coordinator."""
+
+
+CAUSE_BY_ERROR_CODE: dict[int, Cause] = {
+    ErrorCode.TIMEOUT: Cause.PARTICIPANT_TIMEOUT,
+    ErrorCode.TXN_CONFLICT: Cause.LOCK_TIMEOUT,
+    ErrorCode.ABORT: Cause.BUSINESS_REFUSAL,
+}
+
+
+def cause_of(error: RpcError) -> Cause:
+    """Return the cause of an abort that follows this error of a participant."""
+    return CAUSE_BY_ERROR_CODE.get(error.code, Cause.PARTICIPANT_ERROR)
+
+
+def error_code_of(cause: str) -> ErrorCode:
+    """Return the error code that tells a client of an abort with this cause.
+
+    Both codes say that nothing has changed. A business refusal is the correct answer of a healthy system. Any other
+    abort means that the system could not serve the request, so it counts as an outage.
+    """
+    return ErrorCode.ABORT if cause == Cause.BUSINESS_REFUSAL else ErrorCode.TEMPORARILY_UNAVAILABLE
 
 
 # Clients' messages.
@@ -63,7 +130,7 @@ class AuditOk(Message):
     balances: dict[str, int]
 
 
-# What all patterns of transactions report. A gid names the transaction.
+# Events of all transaction patterns. `gid` is the global ID of a transaction, the same on all nodes.
 
 
 class Began(Event):
@@ -77,7 +144,7 @@ class Decided(Event):
     """The transaction will commit, or abort for this cause."""
 
     gid: str
-    decision: str
+    decision: Outcome
     participants: Sequence[str]
     cause: str | UnsetType = UNSET
 
@@ -127,7 +194,7 @@ class AcceptedTransfer(Event):
     legs: Effects
 
 
-# What patterns with messages report too.
+# Events of the patterns that send messages through an outbox or a broker.
 
 
 class MessageStored(Event):
@@ -156,21 +223,10 @@ class MessageDone(Event):
     message: str
 
 
-# Who holds which account.
+# Which accounts exist, and which node holds each.
 
 
-SERVICES = {"sold": 0, "revenue": 0, "stock": 1, "wallet": 2}
-"""The resource manager that has these accounts of a shop, by its place in the list."""
-
-
-def holder(account: str, resource_managers: tuple[str, ...]) -> str:
-    """Return the node that holds an account."""
-    service, _, of_shop = account.partition("/")
-    number = SERVICES[service] if of_shop else int(account[1:])
-    return resource_managers[number % len(resource_managers)]
-
-
-class Holdings(DatabaseOptions, frozen=True):
+class AccountOptions(DatabaseOptions, frozen=True):
     """The accounts of a bank or a shop."""
 
     accounts: int = 10
@@ -184,15 +240,38 @@ class Holdings(DatabaseOptions, frozen=True):
     customers: int = 0
     """For orders: number of customers c0, c1, ..."""
 
-    def opened(self) -> Effects:
+    def opening_balances(self) -> Effects:
         """Return the initial balance of every account."""
-        opened = {f"a{number}": self.balance for number in range(self.accounts)}
+        balances = {f"a{number}": self.balance for number in range(self.accounts)}
         for number in range(self.items):
-            opened |= {f"stock/i{number}": self.units, f"sold/i{number}": 0, f"revenue/i{number}": 0}
-        return opened | {f"wallet/c{number}": self.balance for number in range(self.customers)}
+            balances |= {f"stock/i{number}": self.units, f"sold/i{number}": 0, f"revenue/i{number}": 0}
+        return balances | {f"wallet/c{number}": self.balance for number in range(self.customers)}
 
 
-def legs_of(request: Transfer | Order, holdings: Holdings) -> Effects:
+SHOP_HOLDER_INDEX = {"sold": 0, "revenue": 0, "stock": 1, "wallet": 2}
+"""For each kind of shop account, the index of the node that holds it."""
+
+
+def holder_of(account: str, holders: tuple[str, ...]) -> str:
+    """Return the node that holds an account, such as "a3" or "stock/i0"."""
+    kind, is_shop_account, _ = account.partition("/")
+    # With three holders, "a4" is on holders[4 % 3], and every "stock/..." account is on holders[1].
+    index = SHOP_HOLDER_INDEX[kind] if is_shop_account else int(account[1:])
+    return holders[index % len(holders)]
+
+
+def group_by_holder(legs: Effects, holders: tuple[str, ...]) -> dict[str, Effects]:
+    """Return the legs that each node must apply, in the order of `legs`."""
+    effects: dict[str, Effects] = {}
+    for account, amount in legs.items():
+        effects.setdefault(holder_of(account, holders), {})[account] = amount
+    return effects
+
+
+# Requests.
+
+
+def legs_of(request: Transfer | Order, options: AccountOptions) -> Effects:
     """Return what a request adds to each account, withdrawals first; raises RpcError for an invalid request."""
     if isinstance(request, Transfer):
         amount = request.amount
@@ -200,8 +279,10 @@ def legs_of(request: Transfer | Order, holdings: Holdings) -> Effects:
     else:
         amount = request.price
         legs = order_legs(request)
-    if amount <= 0 or len(legs) < 2 or not legs.keys() <= holdings.opened().keys():
-        known = f"a0 to a{holdings.accounts - 1}, {holdings.items} items and {holdings.customers} customers"
+    accounts_exist = legs.keys() <= options.opening_balances().keys()
+    is_to_same_account = len(legs) < 2  # The two legs of such a transfer have the same key.
+    if amount <= 0 or is_to_same_account or not accounts_exist:
+        known = f"a0 to a{options.accounts - 1}, {options.items} items and {options.customers} customers"
         raise RpcError(ErrorCode.MALFORMED_REQUEST, f"two accounts of {known}, and an amount above 0, please")
     return legs
 
@@ -211,9 +292,9 @@ def gid_of(request: Transfer | Order) -> str:
     return f"{request.src}-{request.msg_id}"
 
 
-def check_guarantor(transfer: GuaranteedTransfer, holdings: Holdings) -> None:
+def check_guarantor(transfer: GuaranteedTransfer, options: AccountOptions) -> None:
     """Raise RpcError if the guarantor is no account, or takes part in the transfer."""
-    if transfer.guarantor not in holdings.opened() or transfer.guarantor in (transfer.source, transfer.dest):
+    if transfer.guarantor not in options.opening_balances() or transfer.guarantor in (transfer.source, transfer.dest):
         raise RpcError(ErrorCode.MALFORMED_REQUEST, f"{transfer.guarantor}: a third account, please")
 
 
@@ -227,35 +308,39 @@ def order_legs(order: Order) -> Effects:
     }
 
 
-def done(request: Transfer | Order) -> TransferOk | OrderOk:
+def success_reply(request: Transfer | Order) -> TransferOk | OrderOk:
     """Return the answer to a request that is committed."""
     return TransferOk() if isinstance(request, Transfer) else OrderOk()
 
 
-def by_holder(legs: Effects, holders: tuple[str, ...]) -> dict[str, Effects]:
-    """Return what each node adds to its accounts."""
-    effects: dict[str, Effects] = {}
-    for account, change in legs.items():
-        effects.setdefault(holder(account, holders), {})[account] = change
-    return effects
+# Balances in a node's database, one row `account/NAME` per account.
+#
+# The functions lock accounts in sorted order, so that transactions on one node do not deadlock.
 
 
-async def open_accounts(database: Database, mine: Effects) -> None:
-    """Write the initial balances, unless this was done before."""
-    async with database.transaction("open") as transaction:
+async def open_accounts(role: Role[AccountOptions]) -> None:
+    """Write the opening balances of the accounts that this node holds, unless an earlier start did."""
+    holders = role.placement["resource-manager"]
+    async with role.database.transaction("open") as transaction:
         if await transaction.get("opened", bool, default=False):
             return
-        for account, balance in mine.items():
-            await transaction.put(f"account/{account}", balance)
+        for account, balance in role.options.opening_balances().items():
+            if holder_of(account, holders) == role.node_id:
+                await transaction.put(f"account/{account}", balance)
         await transaction.put("opened", value=True)
 
 
-def held_by(node: str, holdings: Holdings, holders: tuple[str, ...]) -> Effects:
-    """Return the initial balances of the accounts that a node holds."""
-    return {account: balance for account, balance in holdings.opened().items() if holder(account, holders) == node}
+def record_effects(role: Role, gid: str, effects: Effects) -> None:
+    """Report the changes of a local transaction, which prepares and commits in one step.
+
+    The events are durable: they are stored with the transaction's writes, and reported only if those reach the disk.
+    Call this as the last step inside the transaction, when nothing can refuse it any more.
+    """
+    role.emit(Prepared(gid=gid, effects=effects), durable=True)
+    role.emit(BranchCommitted(gid=gid), durable=True)
 
 
-async def change(transaction: Transaction, account: str, amount: int) -> int:
+async def add_to_balance(transaction: Transaction, account: str, amount: int) -> int:
     """Add to a balance, and return the new one; raises RpcError if it would be negative."""
     balance: int = await transaction.get(f"account/{account}", int, 0)
     if balance + amount < 0:
@@ -264,89 +349,39 @@ async def change(transaction: Transaction, account: str, amount: int) -> int:
     return balance + amount
 
 
-async def change_all(transaction: Transaction, effects: Effects) -> None:
+async def apply_effects(transaction: Transaction, effects: Effects) -> None:
     """Add to balances; raises RpcError if one would be negative."""
     for account, amount in sorted(effects.items()):
-        await change(transaction, account, amount)
+        await add_to_balance(transaction, account, amount)
 
 
-async def objection(transaction: Transaction, effects: Effects, limit: int) -> str:
-    """Return why these changes are refused, or "": a balance would be negative, or above the limit."""
-    for account, amount in sorted(effects.items()):  # The same order for all: no deadlock.
+async def find_objection(transaction: Transaction, effects: Effects, limit: int) -> str | None:
+    """Return why the effects must be refused, if a balance would be negative or above `limit` (0 means no limit)."""
+    for account, amount in sorted(effects.items()):
         balance: int = await transaction.get(f"account/{account}", int, 0)
         if balance + amount < 0:
             return f"{account} has only {balance}"
+        # The limit applies only to deposits. An account that is already above it may still pay.
         if amount > 0 and 0 < limit < balance + amount:
             return f"{account} may not hold {balance + amount}"
-    return ""
+    return None
 
 
-def negated(effects: Effects) -> Effects:
+def negate(effects: Effects) -> Effects:
     """Return the changes that undo these."""
     return {account: -amount for account, amount in effects.items()}
 
 
-async def cover(transaction: Transaction, least: Effects) -> None:
-    """Raise RpcError if a balance is lower than this."""
-    for account, amount in sorted(least.items()):
-        if (balance := await transaction.get(f"account/{account}", int, 0)) < amount:
+async def require_balances(transaction: Transaction, minimums: Effects) -> None:
+    """Lock these accounts, and raise RpcError if a balance is below its minimum."""
+    for account, minimum in sorted(minimums.items()):
+        balance: int = await transaction.get(f"account/{account}", int, 0)
+        if balance < minimum:
             raise RpcError(ErrorCode.ABORT, f"{account} has only {balance}")
 
 
-async def balances(database: Database) -> dict[str, int]:
+async def read_balances(database: Database) -> dict[str, int]:
     """Return the committed balances of all accounts here."""
     async with database.transaction("audit") as transaction:
         rows = await transaction.scan("account/", int)
     return {key.removeprefix("account/"): balance for key, balance in rows.items()}
-
-
-# Causes of an abort, the same for all patterns. The metric abort-rate counts them.
-#
-# They are the reasons for a rollback in XA (X/Open, "Distributed Transaction Processing: The XA Specification", 1991,
-# XA_RB...), as far as a pattern can tell them apart. A node that gets no answer cannot know whether the other one has
-# crashed, is isolated or slow, so this is one cause.
-
-
-BUSINESS_REFUSAL = "business-refusal"
-"""A rule of the business: too little money, sold out, more than an account may hold."""
-
-LOCK_TIMEOUT = "lock-timeout"
-"""A row was locked for too long, for example in a deadlock."""
-
-PARTICIPANT_TIMEOUT = "participant-timeout"
-"""A participant did not vote, or answer its step, in time."""
-
-PARTICIPANT_ERROR = "participant-error"
-"""A participant's database failed, for example with a full disk."""
-
-BROKER_UNAVAILABLE = "broker-unavailable"
-"""The broker did not confirm the half message, so the local transaction did not begin."""
-
-CHECK_BACK = "check-back"
-"""The broker asked for the outcome before the local transaction had ended."""
-
-COORDINATOR_RECOVERY = "coordinator-recovery"
-"""The coordinator crashed before it had decided."""
-
-HEURISTIC_DECISION = "heuristic-decision"
-"""An operator decided in place of the coordinator."""
-
-BY_CODE: dict[int, str] = {
-    ErrorCode.TIMEOUT: PARTICIPANT_TIMEOUT,
-    ErrorCode.TXN_CONFLICT: LOCK_TIMEOUT,
-    ErrorCode.ABORT: BUSINESS_REFUSAL,
-}
-"""The cause that an error code of a participant means. All other codes mean `PARTICIPANT_ERROR`."""
-
-
-def cause_of(error: RpcError) -> str:
-    """Return the cause of an abort after this error."""
-    return BY_CODE.get(error.code, PARTICIPANT_ERROR)
-
-
-def code_of(cause: str) -> ErrorCode:
-    """Return the error code that tells a client of an abort with this cause.
-
-    Both codes say that nothing has changed. A business refusal is a correct answer; any other abort is an outage.
-    """
-    return ErrorCode.ABORT if cause == BUSINESS_REFUSAL else ErrorCode.TEMPORARILY_UNAVAILABLE

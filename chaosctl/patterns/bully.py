@@ -6,13 +6,16 @@ lower rank. A member that comes back from a crash calls an election too. So the 
 from a coordinator that works well.
 
 Hector Garcia-Molina, "Elections in a Distributed Computing System" (1982), section IV, called "the paper" here. The
-paper assumes that no message takes longer than T_m, no answer longer than T_p, and that there are no partitions.
-Without these, two members may lead. The option `rule = "none"` is the algorithm of the paper, and shows this.
+paper assumes that a message travels for at most T_m, a member answers within T_p, and there are no partitions.
+Otherwise two members may lead. The option `rule = "none"` is the algorithm of the paper, and shows this.
 
 With `rule = "majority"`, the default, a coordinator serves only while a majority of all members answers its heartbeats.
 An isolated coordinator may not know yet that another one leads. So it answers a client only after a majority has
-answered a new round of heartbeats. For this, every coordinator has a new term, which is on disk before any member sends
-or obeys it. A coordinator that can send but not receive still wins every election, and then serves nobody.
+answered a new round of heartbeats.
+
+Every coordinator has a new *term*, a number that tells its heartbeats from those of earlier coordinators. A member
+syncs a term to disk before it sends or obeys it. One weakness remains: the highest member may be able to send but not
+to receive. It then wins every election, but hears no majority, and so serves nobody.
 """
 
 from typing import Literal
@@ -25,9 +28,9 @@ from chaosctl.patterns.leadership import (
     BecameLeader,
     ElectionStarted,
     Executor,
+    HeartbeatRounds,
     LeaderSeen,
     Resource,
-    Rounds,
     SteppedDown,
     WhoLeads,
     WhoLeadsOk,
@@ -76,40 +79,45 @@ class Member(Role["BullyOptions"]):
         self.term = self.store.get("term", int, 0)
         self.members = self.placement["member"]
         self.rank = self.members.index(self.node_id)
-        self.coordinator = ""
-        self.serving = False
-        self.rounds = Rounds(self.node_id)
-        self.attempt = 0
-        self.electing = False
-        self.answered = False  # A member of higher rank has answered this attempt.
+        self.coordinator: str | None = None
+        self.is_serving = False  # This member is the coordinator, and a quorum answers its heartbeats.
+        self.rounds = HeartbeatRounds(self.node_id)
+        self.attempt = 0  # Grows when an election begins or ends here, so that late answers do not count.
+        self.is_electing = False
+        self.is_outranked = False  # A member of higher rank has answered this attempt.
         self.suspicion = Suspicion(self)
-        self.suspicion.detector.fresh_until = self.now()  # No coordinator is known.
+        # No coordinator is known. Start as if it were silent already, so that `watch` calls an election at once.
+        self.suspicion.detector.fresh_until = self.now()
         self.spawn(self.watch)
 
     async def watch(self) -> None:
-        """Once per heartbeat: send it as the coordinator, and check whether the other side is silent."""
+        """Once per heartbeat period, send heartbeats if this member is the coordinator, and check for silence.
+
+        A follower listens for the coordinator. The coordinator listens for a majority of the members.
+        """
         while True:
             await self.sleep(self.options.heartbeat)
             if self.coordinator == self.node_id:
                 await self.send_heartbeats()
-            if self.suspicion.is_raised():
-                await self.suspect()
+            if self.suspicion.is_suspected():
+                await self.handle_silence()
 
-    async def suspect(self) -> None:
+    async def handle_silence(self) -> None:
         """Call an election if the coordinator is silent. A coordinator that no majority answers stops serving."""
         if self.coordinator == self.node_id:
             await self.stop_serving("no-majority")
         else:
-            self.coordinator = ""
+            self.coordinator = None
             self.spawn(self.start_election)
 
     # The election (the paper's section IV).
 
     async def start_election(self) -> None:
         """Ask all members of higher rank. If none answers within 2 T_m + T_p, become coordinator."""
-        if self.electing:
+        if self.is_electing:
             return
-        self.electing, self.answered = True, False
+        self.is_electing = True
+        self.is_outranked = False
         self.attempt += 1
         attempt = self.attempt
         self.emit(ElectionStarted(term=self.term))
@@ -117,12 +125,13 @@ class Member(Role["BullyOptions"]):
             await self.send(node, Election(attempt=attempt))
         if self.rank + 1 < len(self.members):
             await self.sleep(self.options.answer_timeout)
-        if self.answered:
+        if self.is_outranked:
             await self.sleep(self.options.suspect)  # The new coordinator has this time to announce itself.
         elif attempt == self.attempt:
             await self.become_coordinator()
-        if attempt == self.attempt:  # Else a coordinator appeared meanwhile.
-            self.electing = False
+        # If `attempt` has changed, `follow` has ended this election, and another one may be running by now.
+        if attempt == self.attempt:
+            self.is_electing = False
 
     async def on_election(self, election: Election) -> None:
         """Answer a member of lower rank, and take over its election. A coordinator only tells it who leads."""
@@ -135,20 +144,23 @@ class Member(Role["BullyOptions"]):
     async def on_answer(self, answer: Answer) -> None:
         """Leave the election to members of higher rank."""
         if answer.attempt == self.attempt:
-            self.answered = True
+            self.is_outranked = True
 
     async def become_coordinator(self) -> None:
         """Become coordinator of a new term, and tell all members of lower rank."""
         await self.stop_serving("elected-again")
-        self.coordinator = ""  # Until the new term is on disk, no heartbeat may have it.
-        # Round times members plus rank: no two members ever use the same term.
-        self.term = term = (self.term // len(self.members) + 1) * len(self.members) + self.rank
+        self.coordinator = None  # Until the new term is on disk, no heartbeat may have it.
+        # A term divided by the number of members leaves its leader's rank, so no two members use the same term.
+        # With three members, rank 1 uses only the terms 4, 7, 10, ... After term 5, it takes term 7.
+        term = (self.term // len(self.members) + 1) * len(self.members) + self.rank
+        self.term = term
         self.store.put("term", term)
         await self.store.sync("announce")  # After a crash, this term must not be used again: old answers would count.
         if self.term != term:
-            return
+            return  # A newer term began during the sync.
+
         self.coordinator = self.node_id
-        self.rounds = Rounds(self.node_id)
+        self.rounds = HeartbeatRounds(self.node_id)
         self.suspicion = Suspicion(self)
         self.emit(LeaderSeen(term=term, leader=self.node_id))
         for node in self.members[: self.rank]:
@@ -162,7 +174,9 @@ class Member(Role["BullyOptions"]):
     async def on_alive(self, alive: Alive) -> None:
         """Follow the coordinator, and answer its heartbeat. An old coordinator learns the newer term from this."""
         await self.follow(alive.src, alive.term)
-        round_ = alive.round if alive.term == self.term else 0  # Rounds of an older term do not count.
+        # Each term numbers its rounds from 1. The answer carries our term, so a round of an older term could be
+        # mistaken for a round of this one. Round 0 confirms nothing.
+        round_ = alive.round if alive.term == self.term else 0
         await self.reply(alive, AliveAck(term=self.term, round=round_))
 
     async def follow(self, coordinator: str, term: int) -> None:
@@ -178,21 +192,21 @@ class Member(Role["BullyOptions"]):
         self.coordinator = coordinator
         self.suspicion.hear(coordinator)
         self.attempt += 1  # This ends the election that this member began.
-        self.electing = False
+        self.is_electing = False
 
     async def adopt_term(self, term: int) -> None:
         """Enter a newer term, without a coordinator. In any case, return when the present term is on disk."""
         if term > self.term:
             self.term = term
             self.store.put("term", term)
-            self.coordinator = ""  # Before any await: no heartbeat of this member may have the new term.
+            self.coordinator = None  # Before any await: no heartbeat of this member may have the new term.
             await self.stop_serving("newer-term")
         await self.store.sync("term")
 
     # The majority rule.
 
-    def is_enough(self, members: set[str]) -> bool:
-        """Return whether these may serve: a majority of all members, or half of them with the tie-breaker."""
+    def is_quorum(self, members: set[str]) -> bool:
+        """Return whether these members are enough to serve: a majority of all, or half with the tie-breaker."""
         if self.options.rule == "none":
             return True
         is_half = 2 * len(members) == len(self.members)
@@ -203,10 +217,10 @@ class Member(Role["BullyOptions"]):
         if self.coordinator != self.node_id:
             return  # Another term began while this member announced itself: it must not send heartbeats of that term.
         assert self.term % len(self.members) == self.rank, "no two members lead the same term"
-        number, term = self.rounds.begin(), self.term
+        alive = Alive(term=self.term, round=self.rounds.begin())
         for node in self.members:
             if node != self.node_id:
-                await self.send(node, Alive(term=term, round=number))
+                await self.send(node, alive)
         await self.confirm_leadership()
 
     async def on_alive_ack(self, ack: AliveAck) -> None:
@@ -215,53 +229,58 @@ class Member(Role["BullyOptions"]):
             await self.adopt_term(ack.term)
             await self.start_election()
         elif self.coordinator == self.node_id and ack.term == self.term:
-            self.rounds.answer(ack.src, ack.round)
+            self.rounds.record_answer(ack.src, ack.round)
             await self.confirm_leadership()
 
     async def confirm_leadership(self) -> None:
         """Serve once enough members have answered a round, and answer the clients that waited for it."""
-        if self.coordinator != self.node_id or not self.rounds.confirm(self.is_enough):
+        if self.coordinator != self.node_id or not self.rounds.confirm(self.is_quorum):
             return
-        self.suspicion.hear("")  # The suspicion of a coordinator is about the majority, not about one node.
-        if not self.serving:
-            self.serving = True
+        self.suspicion.hear(None)  # The suspicion of a coordinator is about the majority, not about one node.
+        if not self.is_serving:
+            self.is_serving = True
             self.emit(BecameLeader(term=self.term))
         term = self.term
-        for request in self.rounds.take_due():
+        for request in self.rounds.pop_confirmed_requests():
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=term))
-        if self.rounds.waiting and self.rounds.confirmed == self.rounds.last:
+        # These clients asked after the confirmed round had begun, so they need a round of their own.
+        if self.rounds.waiting and self.rounds.is_idle:
             await self.send_heartbeats()
 
     async def stop_serving(self, why: str) -> None:
         """Stop serving, and refuse the clients that wait."""
-        if self.serving:
-            self.serving = False
+        if self.is_serving:
+            self.is_serving = False
             self.emit(SteppedDown(term=self.term, why=why))
-        for request in self.rounds.take_all():
+        for request in self.rounds.pop_all_requests():
             await self.refuse(request)
+
+    # Clients.
 
     async def on_who_leads(self, request: WhoLeads) -> None:
         """As the leader, answer after the next round of heartbeats. Else ask the coordinator."""
-        if self.serving and self.rounds.ask(request):
-            if self.rounds.confirmed == self.rounds.last:  # Else the next round begins when this one is answered.
+        if self.is_serving and self.rounds.add_waiter(request):
+            if self.rounds.is_idle:  # Else the next round begins when this one is answered.
                 await self.send_heartbeats()
-        elif self.coordinator not in ("", self.node_id) and not request.forwarded:
-            try:
-                answer = await self.rpc(
-                    self.coordinator, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk
-                )
-            except RpcError:
-                await self.refuse(request)
-            else:
-                await self.reply(request, answer)
+        elif self.coordinator is not None and self.coordinator != self.node_id and not request.forwarded:
+            await self.forward(request, self.coordinator)
         else:
             await self.refuse(request)
 
+    async def forward(self, request: WhoLeads, coordinator: str) -> None:
+        """Give a client the coordinator's answer, or refuse it if there is none."""
+        try:
+            answer = await self.rpc(coordinator, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
+        except RpcError:
+            await self.refuse(request)
+        else:
+            await self.reply(request, answer)
+
     async def refuse(self, request: Message) -> None:
         """Refuse a client, and name the coordinator if one is known."""
-        hint = self.coordinator if self.coordinator != self.node_id else ""
+        hint = self.coordinator if self.coordinator != self.node_id else None
         text = "no leader that a majority answers"
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint or None))
+        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint))
 
 
 # The pattern: options, checks, and what else a run needs to know.
@@ -292,8 +311,8 @@ BULLY = Pattern(
     name="bully",
     summary="Bully election: the running node with the highest number leads",
     roles={"member": Member, "executor": Executor, "resource": Resource},
-    apart="resource",
-    beside={"executor": "member"},
+    dedicated_role="resource",
+    colocated_with={"executor": "member"},
     workloads=("leadership", "fenced-work"),
     checks=(
         "election-safety",

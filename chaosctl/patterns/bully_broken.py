@@ -10,7 +10,7 @@ class TieServes(Member):
 
     violates = "one-effective-leader"
 
-    def is_enough(self, members: set[str]) -> bool:
+    def is_quorum(self, members: set[str]) -> bool:
         """Return whether these are at least half of all members."""
         return 2 * len(members) >= len(self.members)
 
@@ -20,10 +20,11 @@ class CountsVisible(Member):
 
     violates = "one-effective-leader"
 
-    def is_enough(self, members: set[str]) -> bool:
+    def is_quorum(self, members: set[str]) -> bool:
         """Return whether these are a majority of the members that answered a recent heartbeat."""
+        # A member counts as reachable if it has answered one of the rounds within the last `suspect` seconds.
         recent_rounds = round(self.options.suspect / self.options.heartbeat)
-        reachable = self.rounds.backers(self.rounds.last - recent_rounds)
+        reachable = self.rounds.backers(self.rounds.current - recent_rounds)
         return 2 * len(members) > len(reachable)
 
 

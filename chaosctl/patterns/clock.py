@@ -1,4 +1,8 @@
-"""A clock that never goes back, for deadlines. If a node's own clock is set back, its deadlines would be late."""
+"""A clock that never goes back, for deadlines.
+
+A fault can set a node's own clock back. A deadline on that clock would then come too late, by the size of the jump.
+`ForwardClock` ignores such jumps: if the node's clock reads 10, 12, 5 and 6, it reads 0, 2, 2 and 3.
+"""
 
 from chaosctl.node.role import Role
 

@@ -1,5 +1,7 @@
 """Eventual consistency, as in Dynamo: every node answers clients, and replicas exchange their data later.
 
+Each key has N replicas. A read needs answers from R of them, and a write from W.
+
 Every node can coordinate every request. It sends the request to all replicas of the key, and answers the client after
 the first R or W of them. So with R = W = 1, a node serves clients even if it is alone. Meanwhile, replicas may differ,
 and clients may read old values. Three mechanisms make replicas equal again: a read updates the old ones that it finds
@@ -7,7 +9,7 @@ and clients may read old values. Three mechanisms make replicas equal again: a r
 its data with a random other one from time to time (anti-entropy).
 
 This works because values can be merged, and the order and number of merges do not matter. What happens to concurrent
-writes depends on the type of the value: one of them wins, or all are kept, or they add up.
+writes depends on the type of the value (crdt.py): one of them wins, or all are kept, or they add up.
 
 G. DeCandia and others, "Dynamo: Amazon's Highly Available Key-value Store" (2007), called "the paper" here. Messages
 may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced. When writes stop and
@@ -18,8 +20,8 @@ return first the new value and then the old one, because a read does not store i
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from functools import partial, reduce
-from typing import Annotated, Any, Literal, NamedTuple, Self, TypeVar
+from functools import reduce
+from typing import Annotated, Any, Literal, NamedTuple, TypeVar
 from zlib import crc32
 
 import msgspec
@@ -28,151 +30,10 @@ from msgspec import Meta
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants
-from chaosctl.node.requests import is_new
+from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
+from chaosctl.patterns.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
 from chaosctl.patterns.key_value import Read, ReadOk, Write, WriteOk
-
-# Values that merge: `merge` is commutative, associative and idempotent, and no update is lost by it.
-#
-# M. Shapiro, N. Preguiça, C. Baquero, M. Zawirski, "Conflict-free Replicated Data Types" (2011).
-
-
-Actor = str
-"""A node and a random number that it chooses at each start: after a crash, it may have forgotten its last updates."""
-Stamp = tuple[float, Actor]
-"""A clock and its node. No two writes share a timestamp."""
-
-
-class Latest(msgspec.Struct, frozen=True, tag=True):
-    """A register in which the last writer wins: of two concurrent writes, one is lost.
-
-    Lamport clocks decide who is last (L. Lamport, 1978), or the clocks of the nodes.
-    """
-
-    stamp: Stamp = (0.0, "")
-    value: Any = None
-
-    def merge(self, other: Self) -> Self:
-        """Return the one with the higher timestamp."""
-        return other if other.stamp > self.stamp else self
-
-    def shown(self) -> Any:
-        """Return what a client reads."""
-        return self.value
-
-
-class Item(NamedTuple):
-    """A value, and the update that added it: the `counter`-th one of this actor for this key."""
-
-    actor: Actor
-    counter: int
-    value: Any
-
-    def dot(self) -> tuple[Actor, int]:
-        """Return what identifies the update, and orders items alike on all nodes."""
-        return self.actor, self.counter
-
-
-class Dotted(msgspec.Struct, frozen=True, tag=True):
-    """Items, and how many updates of each actor are known here.
-
-    An item that is known but missing was removed or replaced. So no tombstones are needed (A. Bieniusa and others, "An
-    Optimized Conflict-free Replicated Set", 2012).
-    """
-
-    items: tuple[Item, ...] = ()
-    known: dict[Actor, int] = {}
-
-    def merge(self, other: Self) -> Self:
-        """Return the items that both have, and those that one has and the other does not know."""
-        items = [item for item in self.items if item in other.items or not other.knows(item)]
-        items += [item for item in other.items if item not in self.items and not self.knows(item)]
-        actors = {**self.known, **other.known}
-        known = {actor: max(self.known.get(actor, 0), other.known.get(actor, 0)) for actor in sorted(actors)}
-        return type(self)(tuple(sorted(items, key=Item.dot)), known)
-
-    def knows(self, item: Item) -> bool:
-        """Return whether the update that added this item is known here."""
-        return self.known.get(item.actor, 0) >= item.counter
-
-    def with_item(self, actor: Actor, value: Any, replaced: tuple[Item, ...]) -> Self:
-        """Return this state with a new item in place of others."""
-        counter = self.known.get(actor, 0) + 1
-        items = [item for item in self.items if item not in replaced]
-        known = dict(sorted({**self.known, actor: counter}.items()))
-        return type(self)(tuple(sorted([*items, Item(actor, counter, value)], key=Item.dot)), known)
-
-
-class Siblings(Dotted, frozen=True, tag=True):
-    """A register that keeps concurrent writes as siblings (the paper's section 4.4). The next write replaces them."""
-
-    def write(self, actor: Actor, value: Any) -> Self:
-        """Return this state with the value in place of all siblings."""
-        return self.with_item(actor, value, self.items)
-
-    def values(self) -> list[Any]:
-        """Return the values of all siblings."""
-        return [item.value for item in self.items]
-
-    def shown(self) -> Any:
-        """Return the value, or all siblings if there are several."""
-        values = self.values()
-        return values[0] if len(values) == 1 else {"siblings": values}
-
-
-class Elements(Dotted, frozen=True, tag=True):
-    """A set. A remove only affects the adds that it knows, so a concurrent add wins (Shapiro's OR-Set)."""
-
-    def add(self, actor: Actor, element: Any) -> Self:
-        """Return this state with the element, as a new item."""
-        return self.with_item(actor, element, tuple(item for item in self.items if item.value == element))
-
-    def remove(self, element: Any) -> Self:
-        """Return this state without the element."""
-        return type(self)(tuple(item for item in self.items if item.value != element), self.known)
-
-    def shown(self) -> Any:
-        """Return the elements, each once, in the same order on all nodes."""
-        by_json = {msgspec.json.encode(item.value): item.value for item in self.items}  # Values may be unhashable.
-        return sorted(by_json.values(), key=repr)
-
-
-class Counter(msgspec.Struct, frozen=True, tag=True):
-    """A counter. Each actor has its own two sums, of what it added and subtracted (Shapiro's PN-Counter)."""
-
-    slots: dict[Actor, tuple[int, int]] = {}
-
-    def increment(self, actor: Actor, amount: int) -> "Counter":
-        """Return this state with the amount added to the actor's sums."""
-        added, taken = self.slots.get(actor, (0, 0))
-        slot = (added + max(amount, 0), taken + max(-amount, 0))
-        return Counter(dict(sorted({**self.slots, actor: slot}.items())))
-
-    def merge(self, other: "Counter") -> "Counter":
-        """Return the higher one of each sum: sums only grow."""
-        actors = sorted({**self.slots, **other.slots})
-        pairs = {actor: (self.slots.get(actor, (0, 0)), other.slots.get(actor, (0, 0))) for actor in actors}
-        return Counter({actor: (max(a[0], b[0]), max(a[1], b[1])) for actor, (a, b) in pairs.items()})
-
-    def shown(self) -> Any:
-        """Return the total."""
-        return sum(added - taken for added, taken in self.slots.values())
-
-
-State = Latest | Siblings | Elements | Counter
-
-
-def merged(one: State | None, other: State | None) -> State | None:
-    """Merge two states of a key, which may be missing.
-
-    A key has one type. If clients use it as two, all replicas keep the same one.
-    """
-    if one is None or other is None:
-        return one if other is None else other
-    if type(one) is not type(other):
-        return max(one, other, key=lambda state: type(state).__name__)
-    return one.merge(other)  # type: ignore[arg-type]  # Both have the same type, see above.
-
 
 # Messages: clients' for sets and counters, then those of the paper. Read and write are in key_value.py.
 
@@ -277,6 +138,9 @@ class Newer(Message):
     states: dict[str, State]
 
 
+# Events.
+
+
 class Replaced(Event):
     """A write replaced siblings that had these values."""
 
@@ -299,25 +163,39 @@ class HandedBack(Event):
     key: str
 
 
-@dataclass
-class Round:
-    """A request at its coordinator. `needed`: R or W. `state`: what an update stores, None for a read."""
-
-    request: Message
-    key: str
-    needed: int
-    done: Message
-    state: State | None = None
-    asked: list[str] = field(default_factory=list)
-    answers: dict[str, State | None] = field(default_factory=dict)
-    is_answered: bool = False
-
-
 # The coordinator and the replica: every node is both.
 
 
-S = TypeVar("S", Latest, Siblings, Elements, Counter)
-MIN_TICK_S = 1e-6  # Seconds between two timestamps of a node, at least: its clock may be coarse.
+@dataclass
+class Round:
+    """A client's request at its coordinator. The messages to and from the replicas carry its number, as `round`."""
+
+    request: Message
+    key: str
+    quorum: int
+    """How many replicas must answer: R or W."""
+    success_reply: Message
+    """The answer to an update, or to a read that finds no value."""
+    update: State | None = None
+    """The state to store, or None for a read."""
+    replicas: list[str] = field(default_factory=list)
+    """The replicas that were asked."""
+    answers: dict[str, State | None] = field(default_factory=dict)
+    """The state at each replica that has answered."""
+    is_answered: bool = False
+
+
+StateT = TypeVar("StateT", Latest, Siblings, Elements, Counter)
+
+MIN_TICK_S = 1e-6
+"""Seconds between two timestamps of a node, at least: its clock may be coarse."""
+
+ROUND_BITS = 20
+"""After each start, a node numbers its rounds from a random multiple of 2**ROUND_BITS.
+
+Round numbers are not on disk. If every start counted from 0, a late answer from before a crash could count for a new
+round with the same number.
+"""
 
 
 class Replica(Role["EventualOptions"]):
@@ -328,13 +206,17 @@ class Replica(Role["EventualOptions"]):
     """
 
     async def start(self) -> None:
-        """Restart with the copies that were synced, as a new actor."""
+        """Restart with the copies that were synced, as a new actor.
+
+        An actor is the name under which a node numbers its updates. A crash may have lost the latest numbers, so each
+        start needs a new name.
+        """
         self.actor = f"{self.node_id}/{self.random.getrandbits(32):08x}"
         self.copies: dict[str, State] = self.store.scan("key/", State)
-        self.seen: dict[str, State] = {}  # What clients have read and written here since the start.
+        self.client_states: dict[str, State] = {}  # What clients have read and written here since the start.
         self.rounds: dict[int, Round] = {}
-        self.last_round = self.random.getrandbits(32) << 20  # Late answers from before a crash must not count.
-        self.last_reading = 0.0
+        self.last_round = self.random.getrandbits(32) << ROUND_BITS
+        self.last_reading = 0.0  # The latest wall-clock timestamp that this node gave to a write.
         for key in self.copies:
             self.record_version(key)
         if self.options.gossip:
@@ -344,119 +226,132 @@ class Replica(Role["EventualOptions"]):
 
     async def on_read(self, read: Read) -> None:
         """Read all replicas, and answer with the merged state of the first R."""
-        await self.begin(Round(read, f"key/{read.key}", self.options.r, ReadOk(value=None)))
+        await self.begin_round(Round(read, f"key/{read.key}", quorum=self.options.r, success_reply=ReadOk(value=None)))
 
     async def on_write(self, write: Write) -> None:
         """Store a new version at all replicas. It replaces what this node knows."""
         key = f"key/{write.key}"
         if self.options.conflict == "siblings":
-            siblings = self.base(key, Siblings)
+            siblings = self.known_state(key, Siblings)
             replaced = siblings.values()
             state = siblings.write(self.actor, write.value)
             await self.update(write, state, WriteOk(), replaced)
         else:
-            latest = self.base(key, Latest)
-            await self.update(write, Latest(self.stamp(latest.stamp), write.value), WriteOk(), [latest.value])
+            latest = self.known_state(key, Latest)
+            await self.update(write, Latest(self.next_stamp(latest.stamp), write.value), WriteOk(), [latest.value])
 
     async def on_increment(self, increment: Increment) -> None:
         """Add the amount to this actor's sums."""
-        counter = self.base(f"key/{increment.key}", Counter)
+        counter = self.known_state(f"key/{increment.key}", Counter)
         await self.update(increment, counter.increment(self.actor, increment.amount), IncrementOk())
 
     async def on_add(self, add: Add) -> None:
         """Add the element."""
-        elements = self.base(f"key/{add.key}", Elements)
+        elements = self.known_state(f"key/{add.key}", Elements)
         await self.update(add, elements.add(self.actor, add.element), AddOk())
 
     async def on_remove(self, remove: Remove) -> None:
         """Remove the element, as far as this node knows it."""
-        elements = self.base(f"key/{remove.key}", Elements)
-        if remove.element not in elements.shown():
+        elements = self.known_state(f"key/{remove.key}", Elements)
+        if remove.element not in elements.read():
             raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "nobody has shown that element here")
         await self.update(remove, elements.remove(remove.element), RemoveOk())
 
-    def base(self, key: str, kind: type[S]) -> S:
+    def known_state(self, key: str, kind: type[StateT]) -> StateT:
         """Return what this node knows of a key: its own copy, and what clients have read and written here."""
-        state = self.join(self.copies.get(key), self.seen.get(key))
+        state = self.merge(self.copies.get(key), self.client_states.get(key))
         return state if isinstance(state, kind) else kind()
 
-    def stamp(self, base: Stamp) -> Stamp:
+    def next_stamp(self, previous: Stamp) -> Stamp:
         """Return a new timestamp: above the one that is replaced, or the time of this node's clock."""
         if self.options.stamps == "lamport":
-            return (base[0] + 1, self.actor)
+            return Stamp(previous.time + 1, self.actor)
         self.last_reading = max(self.now(), self.last_reading + MIN_TICK_S)
-        return (self.last_reading, self.actor)
+        return Stamp(self.last_reading, self.actor)
 
     async def update(
-        self, request: Write | Increment | Add | Remove, state: State, done: Message, replaced: Iterable[Any] = ()
+        self, request: Write | Increment | Add | Remove, state: State, reply: Message, replaced: Iterable[Any] = ()
     ) -> None:
-        """Store a new state at all replicas, unless the request came twice."""
-        if not is_new(self.store, request):
+        """Store a new state at all replicas, unless the request came twice.
+
+        `replaced` has the values that a write overwrites. The event `Replaced` reports them to the checks.
+        """
+        if not claim_request(self.store, request):
             return
         key = f"key/{request.key}"
-        self.seen[key] = state
+        self.client_states[key] = state
         if isinstance(request, Write):
             self.emit(Replaced(key=request.key, value=request.value, values=list(replaced)))
         if isinstance(request, Increment):
-            await self.store.sync("request")  # Before any replica has it: a crash must not repeat it.
-        await self.begin(Round(request, key, self.options.w, done, state))
+            # An increment that runs twice counts twice. So the note that this request has run must be on disk before
+            # any replica gets the update. Otherwise a duplicate could run again after a crash.
+            await self.store.sync("request")
+        await self.begin_round(Round(request, key, quorum=self.options.w, success_reply=reply, update=state))
 
     # The coordinator.
 
-    async def begin(self, round_: Round) -> None:
+    async def begin_round(self, round_: Round) -> None:
         """Send a request to all replicas of its key, or only to as many as must answer."""
-        round_.asked = self.replicas_of(round_.key)
+        round_.replicas = self.replicas_of(round_.key)
         if self.options.ask == "quorum":
-            round_.asked = self.random.sample(round_.asked, min(round_.needed, len(round_.asked)))
+            round_.replicas = self.random.sample(round_.replicas, min(round_.quorum, len(round_.replicas)))
         self.last_round += 1
         number = self.last_round
         self.rounds[number] = round_
-        self.spawn(partial(self.expire, number))
-        for replica in round_.asked:
-            if round_.state is None:
+        self.spawn(self.expire, number)
+        for replica in round_.replicas:
+            if round_.update is None:
                 await self.send(replica, Fetch(round=number, key=round_.key))
             else:
-                await self.send(replica, Store(round=number, key=round_.key, state=round_.state))
+                await self.send(replica, Store(round=number, key=round_.key, state=round_.update))
 
     def replicas_of(self, key: str) -> list[str]:
         """Return the N replicas of a key. Its hash chooses the first one (the paper's section 4.2)."""
-        place = crc32(key.encode()) % len(self.nodes)
-        return [*self.nodes[place:], *self.nodes[:place]][: self.options.n or None]
+        first = crc32(key.encode()) % len(self.nodes)
+        ring = [*self.nodes[first:], *self.nodes[:first]]
+        return ring[: self.options.n] if self.options.n else ring
 
     async def on_fetch_ok(self, answer: FetchOk) -> None:
         """Count a replica that was read."""
-        await self.count(answer.round, answer.src, answer.state)
+        await self.count_answer(answer.round, answer.src, answer.state)
 
     async def on_store_ok(self, answer: StoreOk) -> None:
         """Count a replica that has the update."""
         if round_ := self.rounds.get(answer.round):
-            await self.count(answer.round, answer.src, round_.state)
+            await self.count_answer(answer.round, answer.src, round_.update)
 
     async def on_hint_ok(self, answer: HintOk) -> None:
-        """Count a hint in place of its replica: a sloppy quorum (the paper's section 4.6)."""
-        if round_ := self.rounds.get(answer.round):
-            await self.count(answer.round, answer.replica, round_.state)
+        """Count a hint that is on disk as if its replica had answered.
 
-    async def count(self, number: int, replica: str, state: State | None) -> None:
+        A write can thus reach W answers although fewer than W replicas have it. The paper calls this a sloppy quorum
+        (section 4.6).
+        """
+        if round_ := self.rounds.get(answer.round):
+            await self.count_answer(answer.round, answer.replica, round_.update)
+
+    async def count_answer(self, number: int, replica: str, state: State | None) -> None:
         """Answer the client after R or W replicas. The request ends when all have answered."""
         round_ = self.rounds.get(number)
         if round_ is None:
             return
-        assert replica in round_.asked, "only the replicas that were asked count"
+        assert replica in round_.replicas, "only the replicas that were asked count"
         round_.answers[replica] = state
-        if len(round_.answers) >= round_.needed and not round_.is_answered:
+        if len(round_.answers) >= round_.quorum and not round_.is_answered:
             round_.is_answered = True
-            await self.reply(round_.request, self.answer(round_))
-        if len(round_.answers) == len(round_.asked):
-            await self.end(number)
+            await self.reply(round_.request, self.build_reply(round_))
+        if len(round_.answers) == len(round_.replicas):
+            await self.end_round(number)
 
-    def answer(self, round_: Round) -> Message:
-        """Return the answer for the client, and remember what it has read."""
-        state = reduce(self.join, round_.answers.values(), None)
-        if round_.state is not None or state is None:
-            return round_.done
-        self.seen[round_.key] = self.join(self.seen.get(round_.key), state) or state
-        return ReadOk(value=state.shown())
+    def build_reply(self, round_: Round) -> Message:
+        """Return the answer for the client, and remember what it has read.
+
+        A later write through this node must replace what the client has read, even if the copy here is older.
+        """
+        state = reduce(self.merge, round_.answers.values(), None)
+        if round_.update is not None or state is None:
+            return round_.success_reply
+        self.client_states[round_.key] = self.merge(self.client_states.get(round_.key), state) or state
+        return ReadOk(value=state.read())
 
     async def expire(self, number: int) -> None:
         """Leave hints for silent replicas. If there is still no quorum later, the request fails."""
@@ -464,21 +359,24 @@ class Replica(Role["EventualOptions"]):
         round_ = self.rounds.get(number)
         if round_ is None:
             return
-        if self.options.handoff and round_.state is not None:
-            for replica in [replica for replica in round_.asked if replica not in round_.answers]:
-                await self.send(self.node_id, Hint(round=number, replica=replica, key=round_.key, state=round_.state))
+        if self.options.handoff and round_.update is not None:
+            silent_replicas = [replica for replica in round_.replicas if replica not in round_.answers]
+            for replica in silent_replicas:
+                await self.send(self.node_id, Hint(round=number, replica=replica, key=round_.key, state=round_.update))
         await self.sleep(self.options.request_timeout)
-        await self.end(number)
+        await self.end_round(number)
         if not round_.is_answered:
-            code = ErrorCode.TEMPORARILY_UNAVAILABLE if round_.state is None else ErrorCode.TIMEOUT
+            # A failed read has changed nothing. A failed update may have reached some replicas, and TIMEOUT tells the
+            # client that the outcome is unknown.
+            code = ErrorCode.TEMPORARILY_UNAVAILABLE if round_.update is None else ErrorCode.TIMEOUT
             await self.reply(round_.request, Error(code=code, text="no quorum of copies"))
 
-    async def end(self, number: int) -> None:
+    async def end_round(self, number: int) -> None:
         """End a request. After a read, update the replicas that were behind (read repair)."""
         round_ = self.rounds.pop(number, None)
-        if round_ is None or round_.state is not None or not self.options.read_repair:
+        if round_ is None or round_.update is not None or not self.options.read_repair:
             return
-        newest = reduce(self.join, round_.answers.values(), None)
+        newest = reduce(self.merge, round_.answers.values(), None)
         for replica, state in round_.answers.items():
             if newest is not None and state != newest:
                 await self.send(replica, Newer(states={round_.key: newest}))
@@ -501,7 +399,7 @@ class Replica(Role["EventualOptions"]):
 
     async def merge_in(self, states: dict[str, State]) -> None:
         """Merge states into the copies here, and return when they are on disk."""
-        newer = {key: self.join(self.copies.get(key), state) or state for key, state in states.items()}
+        newer = {key: self.merge(self.copies.get(key), state) or state for key, state in states.items()}
         changed = [key for key, state in newer.items() if state != self.copies.get(key)]
         for key in changed:
             self.copies[key] = newer[key]
@@ -515,9 +413,9 @@ class Replica(Role["EventualOptions"]):
         encoded = msgspec.json.encode(self.copies[key], order="deterministic")
         self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded)))
 
-    def join(self, one: State | None, other: State | None) -> State | None:
-        """Merge two states."""
-        return merged(one, other)
+    def merge(self, one: State | None, other: State | None) -> State | None:
+        """Merge two states. This is a method so that a broken variant can replace it."""
+        return merge_states(one, other)
 
     # Anti-entropy (the paper's section 4.7), without Merkle trees: a random node, push and pull (A. Demers and others,
     # "Epidemic Algorithms for Replicated Database Maintenance", 1987, section 1.3).
@@ -539,8 +437,12 @@ class Replica(Role["EventualOptions"]):
 
     async def on_push(self, push: Push) -> None:
         """Merge what is newer, and return what the sender has missed."""
-        here = {key: self.join(push.states.get(key), state) for key, state in self.shared_with(push.src).items()}
-        missed = {key: state for key, state in here.items() if state is not None and state != push.states.get(key)}
+        missed = {}
+        for key, ours in self.shared_with(push.src).items():
+            theirs = push.states.get(key)
+            merged = self.merge(theirs, ours)
+            if merged is not None and merged != theirs:
+                missed[key] = merged
         await self.merge_in(push.states)
         if missed:
             await self.reply(push, Newer(states=missed))
@@ -576,7 +478,7 @@ class Handoff(Role["EventualOptions"]):
         """
         name = f"hint/{hint.replica}/{hint.key}"
         before = self.hints[name].state if name in self.hints else None
-        self.hints[name] = MissedUpdate(hint.replica, hint.key, merged(before, hint.state) or hint.state)
+        self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state) or hint.state)
         self.store.put(name, self.hints[name])
         await self.store.sync("hint")
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
@@ -590,11 +492,11 @@ class Handoff(Role["EventualOptions"]):
 
     async def hand_back_to(self, replica: str) -> None:
         """Send a replica its hints one by one. Stop if it does not answer."""
-        for name, missed in [(name, missed) for name, missed in self.hints.items() if missed.replica == replica]:
+        hints = {name: missed for name, missed in self.hints.items() if missed.replica == replica}
+        for name, missed in hints.items():
+            request = HandBack(key=missed.key, state=missed.state)
             try:
-                await self.rpc(
-                    replica, HandBack(key=missed.key, state=missed.state), self.options.request_timeout, HandBackOk
-                )
+                await self.rpc(replica, request, self.options.request_timeout, HandBackOk)
             except RpcError:
                 return
             if self.hints[name] == missed:  # Else it has missed another update meanwhile.
@@ -639,11 +541,11 @@ EVENTUAL = Pattern(
     name="eventual",
     summary="Every node answers, and replicas converge later, as in Dynamo",
     roles={"replica": Replica, "handoff": Handoff},
-    everywhere=("replica",),
+    roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),
     checks=("convergence", "hints-delivered", "discarded-for-good"),
     options=EventualOptions,
-    settle=1.0,
+    settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
     broken=Variants("chaosctl.patterns.eventual_broken:BROKEN"),
     sometimes=("stored", "handed_back"),
     serving_role="replica",

@@ -1,7 +1,8 @@
 """Broken variants: common bugs with eventual consistency; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.eventual import Handoff, Hint, HintOk, Latest, MissedUpdate, Replica, State, merged
+from chaosctl.patterns.crdt import Latest, State, merge_states
+from chaosctl.patterns.eventual import Handoff, Hint, HintOk, MissedUpdate, Replica
 
 
 class TiesByArrival(Replica):
@@ -9,11 +10,11 @@ class TiesByArrival(Replica):
 
     violates = "convergence"
 
-    def join(self, one: State | None, other: State | None) -> State | None:
+    def merge(self, one: State | None, other: State | None) -> State | None:
         """Ignore the writer in the timestamp."""
-        if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp[0] == other.stamp[0]:
+        if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp.time == other.stamp.time:
             return one
-        return merged(one, other)
+        return merge_states(one, other)
 
 
 class FixedPeer(Replica):
@@ -23,8 +24,10 @@ class FixedPeer(Replica):
 
     def choose_peer(self) -> str:
         """Return the other node of the pair."""
-        own = self.nodes.index(self.node_id)
-        return self.nodes[min(own ^ 1, len(self.nodes) - 1)]
+        index = self.nodes.index(self.node_id)
+        partner = index + 1 if index % 2 == 0 else index - 1
+        # With an odd number of nodes, the last one has no partner, and chooses itself.
+        return self.nodes[min(partner, len(self.nodes) - 1)]
 
 
 class VolatileHints(Handoff):

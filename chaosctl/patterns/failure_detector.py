@@ -1,17 +1,20 @@
 """Failure detectors: monitors that suspect a node when its heartbeats stop.
 
 A monitor cannot tell a crashed node from a slow or isolated one. So it can be wrong, and every rule for "too late" is a
-compromise: twice the timeout takes twice as long to notice a crash, and makes a fraction of the errors. A crashed node
-is suspected for ever in the end (completeness). A running one is trusted in the end if its heartbeats come in time
-(accuracy). No protocol may rely on a suspicion for its safety.
+compromise: a longer timeout suspects fewer running nodes, but notices a crash later. A crashed node is suspected for
+ever in the end (completeness). A running one is trusted in the end if its heartbeats come in time (accuracy). No
+protocol may rely on a suspicion for its safety.
 
-Three rules are here. Each says until when the heartbeats that came are good enough (`fresh_until`):
+This module has three rules. Each computes until when the heartbeats so far keep a node trusted (`fresh_until`):
 
 - Fixed timeout: for a fixed time after the last one.
 - Phi accrual: until a later heartbeat would be less likely than 10^-phi, if the times between heartbeats are normally
   distributed as the last ones were.
 - NFD-S: heartbeat i is sent at i * period, and is good until (i + 1) * period + shift, whenever it comes. This needs
   clocks that agree.
+
+`Suspicion` applies a rule to one node, and other patterns use it to watch their leader. The roles `Watched` and
+`Monitor` form the pattern `failure-detector`, which tests the rules on their own.
 
 T. Chandra, S. Toueg, "Unreliable Failure Detectors for Reliable Distributed Systems" (1996), for the properties; N.
 Hayashibara, X. Defago, R. Yared, T. Katayama, "The phi Accrual Failure Detector" (2004); W. Chen, S. Toueg, M. K.
@@ -21,7 +24,6 @@ detect a crash, the rate and duration of errors. Messages may be lost, late or d
 
 import math
 from collections import deque
-from functools import partial
 from statistics import NormalDist, fmean
 from typing import Literal, Protocol
 
@@ -33,10 +35,10 @@ from chaosctl.node.role import Role
 # The three rules.
 
 
-WINDOW = 200
+GAP_WINDOW = 200
 """Phi accrual: number of times between heartbeats that count. The paper uses 1,000."""
 
-MIN_DEVIATION = 0.05
+MIN_RELATIVE_DEVIATION = 0.05
 """Phi accrual: least standard deviation, as a share of the mean. Else regular heartbeats would make it too strict."""
 
 
@@ -56,7 +58,7 @@ class DetectorOptions(Options, frozen=True):
 class NfdOptions(DetectorOptions, frozen=True):
     """When a silent node is suspected."""
 
-    detector: Literal["fixed", "phi-accrual", "nfd-s"] = "fixed"  # type: ignore[assignment]  # One more than there.
+    detector: Literal["fixed", "phi-accrual", "nfd-s"] = "fixed"  # type: ignore[assignment]  # Adds a choice.
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":
     expects each heartbeat at its own time, and needs synchronised clocks.
     """
@@ -68,8 +70,9 @@ class FailureDetector(Protocol):
     """A rule, applied to the heartbeats of one node. It trusts the node at first."""
 
     fresh_until: float
+    """The time from which the node is suspected, unless another heartbeat comes."""
 
-    def heard(self, now: float, number: int = 0) -> None:
+    def record_heartbeat(self, now: float, number: int = 0) -> None:
         """Count a heartbeat. `number`: its period, for NFD-S."""
 
 
@@ -80,7 +83,7 @@ class FixedTimeout:
         self.timeout = timeout
         self.fresh_until = now + timeout
 
-    def heard(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (only NFD-S needs it)
+    def record_heartbeat(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (only NFD-S needs it)
         """Start the timeout again."""
         self.fresh_until = now + self.timeout
 
@@ -90,21 +93,30 @@ class PhiAccrual:
 
     def __init__(self, threshold: float, expected_gap: float, now: float) -> None:
         self.threshold = threshold
-        self.gaps = deque([expected_gap * 0.75, expected_gap * 1.25], maxlen=WINDOW)  # Until there are measured ones.
-        self.last = now
+        # Nothing is measured yet. Two invented gaps give a first mean, and a deviation of a quarter of it.
+        self.gaps = deque([expected_gap * 0.75, expected_gap * 1.25], maxlen=GAP_WINDOW)
+        self.started_at = now
+        self.last_heartbeat_at = now
         self.fresh_until = now + self.timeout()
 
-    def heard(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (only NFD-S needs it)
-        """Add the time since the last heartbeat, but at most until the suspicion: an outage must not count as usual."""
-        self.gaps.append(min(now, self.fresh_until) - self.last)
-        self.last = now
+    def record_heartbeat(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (only NFD-S needs it)
+        """Add the gap since the last heartbeat to the statistics.
+
+        A gap counts only up to the moment of suspicion. Otherwise one long outage would raise the mean and the
+        deviation so much that the next crash would be noticed late.
+        """
+        if now > self.started_at:  # If this heartbeat itself started the detector, there is no gap to measure yet.
+            self.gaps.append(min(now, self.fresh_until) - self.last_heartbeat_at)
+        self.last_heartbeat_at = now
         self.fresh_until = now + self.timeout()
 
     def timeout(self) -> float:
         """Return after how long a later heartbeat has a probability of 10^-threshold."""
         mean = fmean(self.gaps)
         variance = math.fsum((gap - mean) ** 2 for gap in self.gaps) / len(self.gaps)  # pstdev takes 20 times as long.
-        deviation = max(math.sqrt(variance), MIN_DEVIATION * mean)
+        deviation = max(math.sqrt(variance), MIN_RELATIVE_DEVIATION * mean)
+        # The quantile is negative, so the timeout is above the mean. For a threshold of 8 it is -5.6: with gaps of 20
+        # ms and a deviation of 1 ms, the timeout is 25.6 ms.
         return mean - deviation * NormalDist().inv_cdf(10.0**-self.threshold)
 
 
@@ -112,14 +124,15 @@ class NfdS:
     """Suspects a node when its newest heartbeat was sent too long ago."""
 
     def __init__(self, period: float, shift: float, now: float) -> None:
-        self.period, self.shift = period, shift
-        self.highest = math.floor(now / period)
-        self.fresh_until = (self.highest + 1) * period + shift
+        self.period = period
+        self.shift = shift
+        self.highest_number = math.floor(now / period)
+        self.fresh_until = (self.highest_number + 1) * period + shift
 
-    def heard(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (when it came does not matter)
+    def record_heartbeat(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (when it came does not matter)
         """Trust the node until the next heartbeat is due, and `shift` longer."""
-        self.highest = max(self.highest, number)
-        self.fresh_until = (self.highest + 1) * self.period + self.shift
+        self.highest_number = max(self.highest_number, number)
+        self.fresh_until = (self.highest_number + 1) * self.period + self.shift
 
 
 def make_detector(options: DetectorOptions, now: float) -> FailureDetector:
@@ -144,40 +157,44 @@ class Trusted(Event):
 
 
 class Suspicion:
-    """Whether a role suspects the node `of`, whose heartbeats it gets. Reports each change."""
+    """Applies a failure detector to the heartbeats that a role receives, and emits `Suspected` and `Trusted`.
 
-    def __init__(self, role: Role[DetectorOptions], of: str = "") -> None:
+    Other patterns use it to watch their leader. While `node` is None, it watches no particular node (a leader watches
+    the majority, for example), and emits nothing.
+    """
+
+    def __init__(self, role: Role[DetectorOptions], node: str | None = None) -> None:
         self.role = role
-        self.of = of
-        self.was_raised = False
-        self.latest = role.now()
-        self.detector = make_detector(role.options, self.latest)
+        self.node = node
+        self.was_suspected = False  # The last result of `is_suspected`.
+        self.last_reading = role.now()
+        self.detector = make_detector(role.options, self.last_reading)
+
+    def hear(self, node: str | None, number: int = 0) -> None:
+        """Count a heartbeat. If it is from another node than before, start with a new detector for that node."""
+        now = self.now()
+        if node != self.node:
+            self.node = node
+            self.detector = make_detector(self.role.options, now)
+            self.was_suspected = False
+        self.detector.record_heartbeat(now, number)
+        self.is_suspected()  # Emits `Trusted` if this heartbeat ends a suspicion.
+
+    def is_suspected(self) -> bool:
+        """Return whether the node is suspected now, and emit an event if this has changed."""
+        is_suspected = self.now() >= self.detector.fresh_until
+        if is_suspected != self.was_suspected and self.node is not None:
+            self.role.emit(Suspected(of=self.node) if is_suspected else Trusted(of=self.node))
+        self.was_suspected = is_suspected
+        return is_suspected
 
     def now(self) -> float:
-        """Return the time. If the clock was set back, start again: the earlier times say nothing now."""
+        """Return the role's time. If its clock was set back, start again: the earlier times mean nothing now."""
         now = self.role.now()
-        if now < self.latest:
+        if now < self.last_reading:
             self.detector = make_detector(self.role.options, now)
-        self.latest = now
+        self.last_reading = now
         return now
-
-    def hear(self, of: str, number: int = 0) -> None:
-        """Count a heartbeat. If it is from another node than before, start again."""
-        now = self.now()
-        if of != self.of:
-            self.of = of
-            self.detector = make_detector(self.role.options, now)
-            self.was_raised = False
-        self.detector.heard(now, number)
-        self.is_raised()
-
-    def is_raised(self) -> bool:
-        """Return whether the node is suspected now."""
-        is_raised = self.now() >= self.detector.fresh_until
-        if is_raised != self.was_raised and self.of:
-            self.role.emit((Suspected if is_raised else Trusted)(of=self.of))
-        self.was_raised = is_raised
-        return is_raised
 
 
 # Messages.
@@ -203,7 +220,7 @@ class SuspectsOk(Message):
 
 
 MIN_WAIT_S = 1e-6
-"""Seconds that a role waits at least. Time has whole nanoseconds, and the rest of a float may be less than one."""
+"""Seconds that a role waits at least. A shorter sleep could round to 0 nanoseconds, and the loop would spin."""
 
 
 class Watched(Role[NfdOptions]):
@@ -211,12 +228,13 @@ class Watched(Role[NfdOptions]):
 
     async def start(self) -> None:
         """Start to send."""
-        self.spawn(self.beat)
+        self.spawn(self.send_heartbeats)
 
-    async def beat(self) -> None:
+    async def send_heartbeats(self) -> None:
         """Send heartbeat i at i * period by the clock. So a restart or a pause does not change the numbers."""
         period = self.options.heartbeat
         while True:
+            # The last sleep may have ended just before its period began. Rounding down would then repeat that number.
             number = round(self.now() / period) + 1
             await self.sleep(max(number * period - self.now(), MIN_WAIT_S))
             for monitor in self.placement["monitor"]:
@@ -229,33 +247,34 @@ class Monitor(Role[NfdOptions]):
 
     async def start(self) -> None:
         """Watch all other nodes from now on, also those that never sent a heartbeat: they may have crashed before."""
-        self.suspicions = {of: self.new_suspicion(of) for of in self.placement["watched"] if of != self.node_id}
-        for of in self.suspicions:
-            self.spawn(partial(self.watch, of))
+        self.suspicions = {node: self.new_suspicion(node) for node in self.placement["watched"] if node != self.node_id}
+        for node in self.suspicions:
+            self.spawn(self.watch, node)
 
-    def new_suspicion(self, of: str) -> Suspicion:
+    def new_suspicion(self, node: str) -> Suspicion:
         """Trust a node at first. Its first heartbeat must come as soon as any other."""
-        return Suspicion(self, of)
+        return Suspicion(self, node)
 
-    async def watch(self, of: str) -> None:
+    async def watch(self, node: str) -> None:
         """Suspect a node at the moment when its last heartbeat is not good enough any more."""
-        suspicion = self.suspicions[of]
-        while not suspicion.is_raised():
-            left = suspicion.detector.fresh_until - self.now()
-            await self.sleep(max(min(left, self.options.heartbeat), MIN_WAIT_S))
+        suspicion = self.suspicions[node]
+        while not suspicion.is_suspected():
+            remaining = suspicion.detector.fresh_until - self.now()
+            # Look again at least once per period: `fresh_until` and the clock can both change during the sleep.
+            await self.sleep(max(min(remaining, self.options.heartbeat), MIN_WAIT_S))
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Count a heartbeat. If its sender was suspected and is trusted again, watch it again."""
         assert heartbeat.src in self.suspicions, "only watched nodes send heartbeats"
         suspicion = self.suspicions[heartbeat.src]
-        was_raised = suspicion.was_raised
+        was_suspected = suspicion.was_suspected
         suspicion.hear(heartbeat.src, heartbeat.number)
-        if was_raised and not suspicion.was_raised:
-            self.spawn(partial(self.watch, heartbeat.src))
+        if was_suspected and not suspicion.was_suspected:
+            self.spawn(self.watch, heartbeat.src)
 
     async def on_suspects(self, suspects: Suspects) -> None:
         """Tell a client which nodes are suspected now."""
-        suspected = sorted(of for of, suspicion in self.suspicions.items() if suspicion.was_raised)
+        suspected = sorted(node for node, suspicion in self.suspicions.items() if suspicion.was_suspected)
         await self.reply(suspects, SuspectsOk(suspected=suspected))
 
 
@@ -269,7 +288,7 @@ FAILURE_DETECTOR = Pattern(
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),
     options=NfdOptions,
-    grace=1.0,
+    grace=1.0,  # Seconds after the last fault within which the system must work again.
     broken=Variants("chaosctl.patterns.failure_detector_broken:BROKEN"),
     sometimes=("suspected", "trusted"),
     serving_role="monitor",

@@ -6,14 +6,14 @@ from chaosctl.node.role import Role
 from chaosctl.patterns.failure_detector import Heartbeat, Monitor, Suspicion
 
 
-class NeedsToMeet(Monitor):
+class WaitsForFirstHeartbeat(Monitor):
     """Watches a node only after its first heartbeat. A node that crashed earlier is never suspected."""
 
     violates = "strong-completeness"
 
-    def new_suspicion(self, of: str) -> Suspicion:
+    def new_suspicion(self, node: str) -> Suspicion:
         """Wait for the first heartbeat without a limit."""
-        suspicion = super().new_suspicion(of)
+        suspicion = super().new_suspicion(node)
         suspicion.detector.fresh_until = math.inf
         return suspicion
 
@@ -25,8 +25,8 @@ class NeverForgives(Monitor):
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Ignore heartbeats of suspected nodes."""
-        if not self.suspicions[heartbeat.src].was_raised:
+        if not self.suspicions[heartbeat.src].was_suspected:
             await super().on_heartbeat(heartbeat)
 
 
-BROKEN: dict[str, type[Role]] = {"needs-to-meet": NeedsToMeet, "never-forgives": NeverForgives}
+BROKEN: dict[str, type[Role]] = {"needs-to-meet": WaitsForFirstHeartbeat, "never-forgives": NeverForgives}

@@ -1,4 +1,8 @@
-"""What clients ask every key-value store here (Maelstrom's `lin-kv`). A key without a value reads as null."""
+"""The messages between clients and every pattern that is a key-value store.
+
+They follow the `lin-kv` protocol of the test tool Maelstrom. A key without a value reads as null. `Write` and `Cas`
+(compare-and-set) change data, so they derive from `Request`, whose duplicates a node filters out.
+"""
 
 from typing import Any
 

@@ -1,12 +1,18 @@
-"""Leadership as clients see it: who leads, and work that only the leader may do.
+"""What all election patterns share: their events, the question who leads, and work that only the leader may do.
 
-This is the same for every election here. A client asks a node who leads, and the answer is confirmed by a majority
-after the question came. Or a client sends work to an executor, which asks the elector on its node, and does the work at
-a resource. The leader's term is the fencing token: the resource refuses a token that is lower than one it has seen.
+Clients observe an election in two ways. They ask a node who leads (`WhoLeads`), and get an answer that a majority
+confirmed after the question came. Or they request work, which passes three roles:
 
-To ask who leads before each write is not enough. The executor may be stopped between the answer and the write, or the
-write may be late. Only the resource can notice this. So its order is right with any number of leaders, any clock and
-any delay.
+    client --Work--> executor --Write(token)--> resource
+                        |
+                    WhoLeads: the elector, which is the pattern's own role on the same node
+
+To ask who leads before each write is not enough: the executor may be paused between the answer and the write, or the
+write may be late. Only the resource can notice this. So each write carries the leader's term as a fencing token, and
+the resource refuses a token that is lower than one it has seen. This is safe with any clock and any delay.
+
+A *term* is the number of one leader's time in office, and later leaders have higher terms. For example, the leader of
+term 4 is paused, and the leader of term 5 writes. When the old leader's write arrives with token 4, it is refused.
 
 M. Burrows, "The Chubby lock service" (2006), section 2.4; M. Kleppmann, "How to do distributed locking" (2016).
 """
@@ -18,7 +24,7 @@ from msgspec import UNSET, UnsetType
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, Request, RpcError
-from chaosctl.node.requests import for_client, is_new
+from chaosctl.node.requests import claim_request, on_behalf_of
 from chaosctl.node.role import Role
 
 # What every election reports.
@@ -74,56 +80,71 @@ MAX_WAITING_CLIENTS = 1_000
 """Maximum number of clients that wait for a round of heartbeats. More are refused."""
 
 
-class Rounds:
+class HeartbeatRounds:
     """The rounds of heartbeats of one leader in one term, and the clients that wait for them.
 
     A leader answers a client after a majority has answered a round that began after the question came (Diego Ongaro,
-    "Consensus: Bridging Theory and Practice", 2014, section 6.4).
+    "Consensus: Bridging Theory and Practice", 2014, section 6.4). Rounds are numbered from 1.
     """
 
     def __init__(self, leader: str) -> None:
         self.leader = leader
-        self.last = self.confirmed = 0
-        self.answered: dict[str, int] = {}
-        self.waiting: list[tuple[int, Message]] = []
+        self.current = 0  # The last round that has begun.
+        self.confirmed = 0  # The last round that enough members have answered.
+        self.last_answered: dict[str, int] = {}  # By member.
+        self.waiting: list[tuple[int, Message]] = []  # Each request with the round that it waits for, oldest first.
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether every round that has begun is confirmed."""
+        return self.confirmed == self.current
 
     def begin(self) -> int:
         """Begin a round, and return its number."""
-        self.last += 1
-        return self.last
+        self.current += 1
+        return self.current
 
-    def answer(self, member: str, number: int) -> None:
-        """Count a member's answer to a round. It confirms all earlier rounds too."""
-        self.answered[member] = max(number, self.answered.get(member, 0))
+    def record_answer(self, member: str, number: int) -> None:
+        """Count a member's answer to a round. It stands for all earlier rounds too."""
+        self.last_answered[member] = max(number, self.last_answered.get(member, 0))
 
     def backers(self, number: int) -> set[str]:
         """Return the members that have answered this round or a later one, and the leader itself."""
-        return {self.leader} | {member for member, answered in self.answered.items() if answered >= number}
+        return {self.leader} | {member for member, answered in self.last_answered.items() if answered >= number}
 
-    def confirm(self, is_enough: Callable[[set[str]], bool]) -> bool:
-        """Confirm the latest round that enough members have answered. Return whether this is a new one."""
-        newer = (number for number in {*self.answered.values(), self.last} if number > self.confirmed)
-        latest = max((number for number in newer if is_enough(self.backers(number))), default=0)
-        self.confirmed = max(self.confirmed, latest)
-        return latest > 0
+    def confirm(self, is_quorum: Callable[[set[str]], bool]) -> bool:
+        """Confirm the latest round that a quorum has answered. Return whether this is a new one."""
+        # The backers change only at a round that is some member's latest answer, so no other round needs a test. The
+        # exception is the current round: a leader that is a quorum on its own confirms it without any answer.
+        candidates = {self.current, *self.last_answered.values()}
+        for number in sorted(candidates, reverse=True):
+            if number > self.confirmed and is_quorum(self.backers(number)):
+                self.confirmed = number
+                return True
+        return False
 
-    def ask(self, request: Message) -> bool:
-        """Let a client wait for the next round. Return False if too many wait already."""
+    def add_waiter(self, request: Message) -> bool:
+        """Let a client wait for the next round. Return False if too many wait already.
+
+        The current round is not enough. Members may have answered it before the question came, and elected another
+        leader since.
+        """
         if len(self.waiting) >= MAX_WAITING_CLIENTS:
             return False
-        self.waiting.append((self.last + 1, request))
+        self.waiting.append((self.current + 1, request))
         return True
 
-    def take_due(self) -> list[Message]:
+    def pop_confirmed_requests(self) -> list[Message]:
         """Remove and return the requests whose round is confirmed."""
-        due = [request for number, request in self.waiting if number <= self.confirmed]
-        self.waiting = self.waiting[len(due) :]  # Ordered by round.
-        return due
+        requests = [request for number, request in self.waiting if number <= self.confirmed]
+        del self.waiting[: len(requests)]  # The list is ordered by round, so these are at its front.
+        return requests
 
-    def take_all(self) -> list[Message]:
+    def pop_all_requests(self) -> list[Message]:
         """Remove and return all requests that wait."""
-        waiting, self.waiting = self.waiting, []
-        return [request for _, request in waiting]
+        requests = [request for _, request in self.waiting]
+        self.waiting.clear()
+        return requests
 
 
 # Work that only the leader may do.
@@ -136,7 +157,7 @@ class Work(Request):
 
 
 class WorkOk(Message):
-    """The work is done. `position`: its place in the order of the resource."""
+    """The work is done, by the leader `holder` under this token. `position`: its place in the resource's order."""
 
     holder: str
     token: int
@@ -185,20 +206,21 @@ class Executor(Role[ExecutorOptions]):
     async def on_work(self, work: Work) -> None:
         """Ask the elector on this node. If it leads, do the work at the resource."""
         try:
+            # With `forwarded`, an elector that does not lead refuses, and does not pass the question on to the leader.
             confirmed = await self.rpc(self.node_id, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
         except RpcError as refusal:
-            await self.pass_on(work, refusal.leader or "")
+            await self.forward(work, refusal.leader)
             return
-        write = for_client(Write(token=confirmed.term), work)
+        write = on_behalf_of(Write(token=confirmed.term), work)
         written = await self.rpc(self.placement["resource"][0], write, self.options.request_timeout, Written)
         await self.reply(work, WorkOk(holder=self.node_id, token=confirmed.term, position=written.position))
 
-    async def pass_on(self, work: Work, leader: str) -> None:
+    async def forward(self, work: Work, leader: str | None) -> None:
         """Pass the work on to the leader's executor, once. If it fails or does not answer, so does the request."""
-        if leader in ("", self.node_id) or work.forwarded:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this node does not lead", leader=leader or None)
-        done = await self.rpc(leader, for_client(Work(forwarded=True), work), self.options.request_timeout, WorkOk)
-        await self.reply(work, WorkOk(holder=done.holder, token=done.token, position=done.position))
+        if leader is None or leader == self.node_id or work.forwarded:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this node does not lead", leader=leader)
+        answer = await self.rpc(leader, on_behalf_of(Work(forwarded=True), work), self.options.request_timeout, WorkOk)
+        await self.reply(work, WorkOk(holder=answer.holder, token=answer.token, position=answer.position))
 
 
 class Resource(Role):
@@ -206,26 +228,27 @@ class Resource(Role):
 
     async def start(self) -> None:
         """Restart with what was synced."""
-        self.highest, self.position = self.store.get("done", tuple[int, int], (0, 0))
+        saved: tuple[int, int] = self.store.get("done", tuple[int, int], (0, 0))
+        self.highest_token, self.position = saved
 
     async def on_write(self, write: Write) -> None:
         """Do the work unless a later leader was here. It is on disk before the answer."""
         if self.is_fenced(write.token):
-            self.emit(Fenced(token=write.token, holder=write.src, highest=self.highest))
-            raise RpcError(ErrorCode.PRECONDITION_FAILED, f"token {write.token}, and {self.highest} was here")
-        if not is_new(self.store, write):
+            self.emit(Fenced(token=write.token, holder=write.src, highest=self.highest_token))
+            raise RpcError(ErrorCode.PRECONDITION_FAILED, f"token {write.token}, and {self.highest_token} was here")
+        if not claim_request(self.store, write):
             return  # The client's request came twice, perhaps to two leaders.
-        self.highest = max(self.highest, write.token)
-        self.position = self.position + 1
-        position = self.position
-        self.store.put("done", (self.highest, position))
+        self.highest_token = max(self.highest_token, write.token)
+        self.position += 1
+        position = self.position  # Read before the sync: other writes run while we wait for the disk.
+        self.store.put("done", (self.highest_token, position))
         self.emit(WorkWritten(token=write.token, holder=write.src, position=position), durable=True)
         await self.store.sync("write")
         await self.reply(write, Written(position=position))
 
     def is_fenced(self, token: int) -> bool:
         """Return whether a later leader was here."""
-        return token < int(self.highest)
+        return token < self.highest_token
 
 
 class NoFence(Resource):

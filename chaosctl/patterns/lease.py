@@ -1,12 +1,14 @@
 """Lease: one node leads for a limited time, with the consent of a majority.
 
-A holder asks all grantors for the lease, under a new token. A grantor grants its part to one node at a time. With
-grants from a majority, the holder leads until the lease ends, and renews it before that. If the holder crashes or is
-isolated, nobody has to find out: the lease ends by itself, and another node gets it.
+A holder asks all grantors for the lease, under a new *token*: a number that is higher than all that it knows. A grantor
+grants its part to one node at a time. With grants from a majority, the holder leads until the lease ends, and renews it
+before that. If the holder crashes or is isolated, nobody has to find out: the lease ends by itself, and another node
+gets it.
 
-Each node measures the time with its own clock. So a holder counts from before it asked, and less than the full time. A
-grantor counts from when it granted, and more. Then leases do not overlap, as long as the speed of each clock is within
-`drift` of true time, and no clock is set back.
+Each node measures the time with its own clock, so both sides leave a margin. Take a lease of 400 ms and a `drift` of
+0.1. The holder leads for 360 ms, counted from before it asked. A grantor stays bound for 440 ms, counted from when it
+granted. Then leases do not overlap, as long as the speed of each clock is within `drift` of true time, and no clock is
+set back.
 
 This does not protect the resource that the leader writes to. A holder may be stopped after it has checked its lease,
 and its write may be late. So each write has the token, and the resource refuses a token that is lower than one it has
@@ -17,7 +19,7 @@ section 3.1, for leases; M. Burrows, "The Chubby lock service" (2006), section 2
 distributed locking" (2016), for tokens.
 """
 
-from functools import partial
+from typing import NamedTuple
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
@@ -41,11 +43,14 @@ class Granted(Message):
 
 
 class Refused(Message):
-    """I do not grant this. `token`: the highest that I have granted. `holder`: who has my part, "" for nobody."""
+    """I do not grant the lease."""
 
     asked: int
+    """The token of the request that I refuse."""
     token: int
+    """The highest token that I have granted."""
     holder: str
+    """The node that has my part of the lease, or "" for nobody."""
 
 
 class Release(Message):
@@ -74,6 +79,13 @@ class Renewed(Event):
 # The grantor.
 
 
+class Grant(NamedTuple):
+    """A grantor's part of the lease, while a node has it."""
+
+    token: int
+    holder: str
+
+
 class Grantor(Role["LeaseOptions"]):
     """Grants its part of the lease to one node at a time, under growing tokens. On disk: the highest token.
 
@@ -83,15 +95,15 @@ class Grantor(Role["LeaseOptions"]):
 
     async def start(self) -> None:
         """Restart. Grant nothing at first if there was ever a grant."""
-        self.highest = self.store.get("highest", int, 0)
-        self.lease: tuple[int, str] = (0, "")
-        self.is_silent = self.highest > 0
-        self.spawn(self.end_silence)
+        self.highest_token = self.store.get("highest", int, 0)
+        self.grant: Grant | None = None
+        self.is_recovering = self.highest_token > 0
+        self.spawn(self.end_recovery)
 
-    async def end_silence(self) -> None:
+    async def end_recovery(self) -> None:
         """Wait until the grants from before the crash have ended."""
         await self.sleep(self.grant_duration())
-        self.is_silent = False
+        self.is_recovering = False
 
     def grant_duration(self) -> float:
         """Return for how long a grant binds this node: long enough even if its clock runs fast."""
@@ -99,16 +111,17 @@ class Grantor(Role["LeaseOptions"]):
 
     async def on_ask(self, ask: Ask) -> None:
         """Grant the lease if nobody else has it and the token is new. The token is on disk before the answer."""
-        holder = self.lease[1]
-        if self.is_silent or ask.token <= self.highest or holder not in ("", ask.src):
-            await self.reply(ask, Refused(asked=ask.token, token=self.highest, holder=holder))
+        holder = self.grant.holder if self.grant else ""
+        is_taken = self.grant is not None and self.grant.holder != ask.src
+        if self.is_recovering or ask.token <= self.highest_token or is_taken:
+            await self.reply(ask, Refused(asked=ask.token, token=self.highest_token, holder=holder))
             return
-        self.highest = ask.token
-        self.lease = (ask.token, ask.src)
-        self.store.put("highest", self.highest)
+        self.highest_token = ask.token
+        self.grant = Grant(ask.token, ask.src)
+        self.store.put("highest", self.highest_token)
         self.emit(LeaseGranted(term=ask.token, candidate=ask.src), durable=True)
         await self.store.sync("grant")
-        self.spawn(partial(self.expire, ask.token))
+        self.spawn(self.expire, ask.token)
         await self.reply(ask, Granted(token=ask.token))
 
     async def expire(self, token: int) -> None:
@@ -122,14 +135,14 @@ class Grantor(Role["LeaseOptions"]):
 
     def forget(self, token: int) -> None:
         """Forget the grant under this token, but no later one."""
-        if self.lease[0] == token:
-            self.lease = (0, "")
+        if self.grant is not None and self.grant.token == token:
+            self.grant = None
 
 
 # The holder.
 
 
-BACKOFF = 4.0
+MAX_BACKOFF_RETRIES = 4.0
 """Longest additional wait after an attempt without success, in multiples of `retry`. Else two nodes could ask at the
 same time, and block each other, for ever.
 """
@@ -142,94 +155,115 @@ class Holder(Role["LeaseOptions"]):
         """Restart without a lease, and begin to ask."""
         self.grantors = self.placement["grantor"]
         self.rank = self.placement["holder"].index(self.node_id)
-        self.asked = self.seen = self.store.get("asked", int, 0)
-        self.asked_at = 0.0
+        self.highest_token: int = self.store.get("asked", int, 0)  # Used here, or reported by a grantor.
+        self.known_holder: str | None = None
+
+        # The latest request, and the grantors that have answered it.
+        self.requested_token = self.highest_token
+        self.requested_at = 0.0
         self.grants: set[str] = set()
         self.refusals: set[str] = set()
-        self.token = 0
-        self.expires = 0.0
-        self.leading = False
-        self.known_holder = ""
-        self.spawn(self.watch)
 
-    async def watch(self) -> None:
+        # The latest lease.
+        self.token = 0
+        self.expires_at = 0.0
+        self.is_leading = False
+        self.spawn(self.request_forever)
+
+    async def request_forever(self) -> None:
         """Ask again and again. The holder renews its lease in this way; the others ask at random times."""
-        await self.sleep(self.options.retry * self.rank)
+        await self.sleep(self.options.retry * self.rank)  # Holders that start together ask one after another.
         while True:
-            await self.ask()
+            await self.request_lease()
             await self.sleep(self.options.retry)
-            if not self.leading:
+            if not self.is_leading:
                 await self.release()
-                await self.sleep(self.options.retry * self.random.uniform(0, BACKOFF))
+                await self.sleep(self.options.retry * self.random.uniform(0, MAX_BACKOFF_RETRIES))
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `ask` asks for the lease at once."""
         if command == "ask":
-            await self.ask()
+            await self.request_lease()
 
-    async def ask(self) -> None:
+    async def request_lease(self) -> None:
         """Ask all grantors, under a token that no node has used before."""
-        members = len(self.placement["holder"])
-        token = self.seen = (self.seen // members + 1) * members + self.rank  # Now: an operator may ask meanwhile.
+        # A token divided by the number of holders leaves its holder's rank, so no two holders use the same token.
+        # With three holders, rank 1 uses only the tokens 4, 7, 10, ... After token 5, it takes token 7.
+        holder_count = len(self.placement["holder"])
+        token = (self.highest_token // holder_count + 1) * holder_count + self.rank
+        self.highest_token = token  # Before the sync: an operator may start another request meanwhile.
         self.store.put("asked", token)
         await self.store.sync("ask")  # After a crash, this token must not be used again: late grants would count.
-        self.asked, self.asked_at = token, self.now()
-        self.grants, self.refusals = set(), set()
+
+        self.requested_token = token
+        self.requested_at = self.now()
+        self.grants = set()
+        self.refusals = set()
         for grantor in self.grantors:
             await self.send(grantor, Ask(token=token))
 
     async def release(self) -> None:
-        """Give back the grants of an attempt without success."""
-        assert not self.leading, "the lease may rest on these grants"
+        """Give back the grants of a request that has failed."""
+        assert not self.is_leading, "the lease may rest on these grants"
         if not self.grants:
             return
-        token, self.asked_at, self.grants = self.asked, -self.options.duration, set()  # Late grants must not count.
+        self.grants = set()
+        # More grants of this token may still arrive, but the grantors are about to forget them, so they must not make
+        # this node lead. Backdating the request puts `lease_end` in the past, and `on_granted` then does nothing.
+        self.requested_at = -self.options.duration
+        release = Release(token=self.requested_token)
         for grantor in self.grantors:
-            await self.send(grantor, Release(token=token))
+            await self.send(grantor, release)
 
     async def on_granted(self, granted: Granted) -> None:
         """Lead once a majority of all grantors has granted this token, for the rest of its time."""
-        if granted.token != self.asked:
+        if granted.token != self.requested_token:
             return
         self.grants.add(granted.src)
-        left = self.lease_end() - self.now()
-        if len(self.grants) < majority(len(self.grantors)) or self.token == granted.token or left <= 0:
+        remaining = self.lease_end() - self.now()
+        # Do nothing if there is no majority yet, if an earlier grant has completed it, or if the time is already up.
+        if len(self.grants) < majority(len(self.grantors)) or self.token == granted.token or remaining <= 0:
             return
-        self.token, self.expires = granted.token, self.lease_end()
-        at_most = left / (1 - self.options.drift)
-        self.emit((Renewed if self.leading else BecameLeader)(term=self.token, at_most=at_most))
-        self.leading = True
+
+        self.token = granted.token
+        self.expires_at = self.lease_end()
+        at_most = remaining / (1 - self.options.drift)  # In true time, if this clock runs as slowly as it may.
+        if self.is_leading:
+            self.emit(Renewed(term=self.token, at_most=at_most))
+        else:
+            self.emit(BecameLeader(term=self.token, at_most=at_most))
+        self.is_leading = True
         self.known_holder = self.node_id
-        self.spawn(partial(self.stop_after, self.token, left))
+        self.spawn(self.stop_after, self.token, remaining)
 
     def lease_end(self) -> float:
         """Return when the lease ends for its holder: early enough even if its clock runs slowly."""
-        return self.asked_at + self.options.duration * (1 - self.options.drift)
+        return self.requested_at + self.options.duration * (1 - self.options.drift)
 
-    async def stop_after(self, token: int, left: float) -> None:
+    async def stop_after(self, token: int, remaining: float) -> None:
         """Stop leading when the lease under this token ends, unless it was renewed."""
-        await self.sleep(left)
-        if self.leading and self.token == token:
-            self.leading = False
+        await self.sleep(remaining)
+        if self.is_leading and self.token == token:
+            self.is_leading = False
             self.emit(SteppedDown(term=token, why="expired"))
 
     async def on_refused(self, refused: Refused) -> None:
         """Learn the highest token and the holder. Give up once a majority is out of reach."""
-        self.seen = max(self.seen, refused.token)
-        if self.leading or refused.asked != self.asked:
+        self.highest_token = max(self.highest_token, refused.token)
+        if self.is_leading or refused.asked != self.requested_token:
             return
-        self.known_holder = refused.holder
+        self.known_holder = refused.holder or None
         self.refusals.add(refused.src)
         if len(self.refusals) > len(self.grantors) - majority(len(self.grantors)):
             await self.release()
 
     async def on_who_leads(self, request: WhoLeads) -> None:
         """Answer as the leader while the lease lasts. Else refuse, and name the holder if it is known."""
-        if self.leading and self.now() < self.expires:
+        if self.is_leading and self.now() < self.expires_at:
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=self.token))
             return
-        hint = self.known_holder if self.known_holder != self.node_id else ""
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text="no lease", leader=hint or None))
+        hint = self.known_holder if self.known_holder != self.node_id else None
+        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text="no lease", leader=hint))
 
 
 # The pattern: options, checks, and what else a run needs to know.
@@ -247,12 +281,12 @@ class LeaseOptions(Options, frozen=True):
     request_timeout: Timeout = 0.2
     """How long the holder waits for the resource."""
 
-    def lingers(self) -> float:
-        """Return how long a holder may serve at most after a cut: to the end of its lease."""
+    def minority_serving_s(self) -> float:
+        """Return how long a holder may still serve once a partition separates it from the majority: one lease."""
         return self.duration
 
 
-def resource_apart(nodes: list[str]) -> Placement:
+def place_roles(nodes: list[str]) -> Placement:
     """Return the placement with the resource on the last node and everything else on all others."""
     return {"grantor": nodes[:-1], "holder": nodes[:-1], "executor": nodes[:-1], "resource": nodes[-1:]}
 
@@ -261,9 +295,9 @@ LEASE = Pattern(
     name="lease",
     summary="A leader for a limited time, granted by a majority, with fencing tokens",
     roles={"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource},
-    placement=resource_apart,
-    apart="resource",
-    beside={"executor": "holder"},
+    placement=place_roles,
+    dedicated_role="resource",
+    colocated_with={"executor": "holder"},
     workloads=("fenced-work",),
     checks=(
         "election-safety",
@@ -277,7 +311,7 @@ LEASE = Pattern(
     options=LeaseOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",
-    grace=1.5,
+    grace=1.5,  # Seconds after the last fault within which the system must serve again.
     broken=Variants("chaosctl.patterns.lease_broken:BROKEN"),
     sometimes=("became_leader", "stepped_down"),
     quorum=majority,

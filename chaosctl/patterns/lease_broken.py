@@ -1,4 +1,7 @@
-"""Broken variants: common bugs with leases."""
+"""Broken variants: common bugs with leases; each overrides one step of one role.
+
+`violates` names the check that must catch the bug. `NoFence` is in leadership.py, because elections share it.
+"""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence

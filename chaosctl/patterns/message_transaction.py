@@ -5,6 +5,10 @@ six steps: (1) the producer sends a half message; (2) the broker saves it, hides
 carries out its local transaction and (4) tells the broker the outcome, commit or rollback; (5) if the broker hears no
 outcome, it asks for it; (6) the broker delivers a committed message until it is consumed.
 
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`. A *half message* is one that the broker has saved but must not deliver
+yet.
+
 The producer saves the outcome in its local transaction, so it can answer the broker even after a crash. If the broker
 asks before there is an outcome, the producer saves a rollback. This is a fence: the local transaction may still be
 running, and must not commit any more.
@@ -15,8 +19,8 @@ A transfer is complete in the end, whatever happens. The price: a consumer canno
 no request that needs two nodes succeeds.
 """
 
-from functools import partial
-from typing import Any, Literal
+from enum import StrEnum
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -26,35 +30,36 @@ from chaosctl.node.pattern import BrokerSync, Pattern, Placement, Timeout, Varia
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns import accounts
 from chaosctl.patterns.accounts import (
-    BROKER_UNAVAILABLE,
-    CHECK_BACK,
-    LOCK_TIMEOUT,
     Aborted,
     Absorbed,
     AcceptedTransfer,
+    AccountOptions,
     Audit,
     AuditOk,
     Began,
-    BranchCommitted,
+    Cause,
     Decided,
     Effects,
-    Holdings,
     MessageAcknowledged,
     MessageDone,
     MessageStored,
     Order,
-    Prepared,
+    Outcome,
     Redelivered,
     Transfer,
     TransferOk,
     cause_of,
-    holder,
+    holder_of,
 )
 
 # Messages. Clients' messages are in accounts.py.
 
 
-COMMIT, ROLLBACK = "commit", "rollback"
+class LocalOutcome(StrEnum):
+    """How the producer's local transaction ended."""
+
+    COMMIT = "commit"
+    ROLLBACK = "rollback"
 
 
 class Payload(msgspec.Struct):
@@ -86,7 +91,7 @@ class End(Message):
     """Step 4: the outcome of the local transaction. It has no answer: if it is lost, the broker asks."""
 
     gid: str
-    outcome: str
+    outcome: LocalOutcome
 
 
 class Check(Message):
@@ -124,6 +129,20 @@ class DeadLettered(Event):
 # The producer and the consumer: every node that holds accounts is both.
 
 
+class Failure(NamedTuple):
+    """Why a producer could not commit: a text for the client, and a `Cause` for the metrics if one is known."""
+
+    text: str
+    cause: str
+
+
+ROLLED_BACK_BEFORE = Failure("it was rolled back before", cause="")
+"""The failure to report if this attempt met no error, but the saved outcome is a rollback.
+
+The broker's check, or an earlier copy of the request, has then saved that rollback first.
+"""
+
+
 class ResourceManager(Role["MessageTransactionOptions"]):
     """Holds accounts, and produces and consumes messages about them.
 
@@ -137,15 +156,18 @@ class ResourceManager(Role["MessageTransactionOptions"]):
     async def start(self) -> None:
         """Open the accounts at the first start."""
         self.holders = self.placement["resource-manager"]
-        mine = accounts.held_by(self.node_id, self.options, self.holders)
-        await accounts.open_accounts(self.database, mine)
+        await accounts.open_accounts(self)
 
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts. The node of the source produces."""
         await self.accept(transfer, accounts.legs_of(transfer, self.options))
 
     async def on_order(self, order: Order) -> None:
-        """Sell one unit of an item. The node of the stock produces."""
+        """Sell one unit of an item. The node of the stock produces.
+
+        Only the producer can refuse a request, and the node of the first leg produces. So the stock's leg moves to the
+        front, and an item that is sold out is refused at once.
+        """
         legs = accounts.legs_of(order, self.options)
         stock = f"stock/{order.item}"
         await self.accept(order, {stock: legs.pop(stock), **legs})
@@ -154,12 +176,12 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         """Produce the message here, or forward the request to the node that holds the first account."""
         gid = accounts.gid_of(request)
         forward = Forward(gid=gid, legs=legs)
-        home = next(iter(accounts.by_holder(legs, self.holders)))
-        if home == self.node_id:
+        producer = next(iter(accounts.group_by_holder(legs, self.holders)))
+        if producer == self.node_id:
             await self.produce(forward)
         else:
-            await self.rpc(home, forward, self.options.forward_timeout, TransferOk)
-        await self.reply(request, accounts.done(request))
+            await self.rpc(producer, forward, self.options.forward_timeout, TransferOk)
+        await self.reply(request, accounts.success_reply(request))
 
     async def on_forward_transfer(self, forward: Forward) -> None:
         """Produce the message for a request that came to another node."""
@@ -167,98 +189,116 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         await self.reply(forward, TransferOk())
 
     async def produce(self, forward: Forward) -> None:
-        """Steps 1, 3 and 4; raises RpcError if the transaction is rolled back, or its outcome is unknown."""
-        effects = accounts.by_holder(forward.legs, self.holders)
+        """Steps 1, 3 and 4; raises RpcError if the transaction is rolled back, or its outcome is unknown.
+
+        The saved outcome decides, not the result of this attempt. The broker's check may have saved a rollback
+        meanwhile, or an earlier copy of the request may have committed. If all accounts are on this node, there are no
+        payloads, and the broker takes no part.
+        """
+        effects = accounts.group_by_holder(forward.legs, self.holders)
         self.emit(Began(gid=forward.gid, participants=sorted(effects)))
         payloads = [Payload(forward.gid, effects[consumer]) for consumer in effects if consumer != self.node_id]
-        why, cause = await self.attempt(forward, effects, payloads)
+
+        failure = await self.try_to_commit(forward, effects, payloads) or ROLLED_BACK_BEFORE
         try:
-            outcome = await self.outcome(forward.gid, cause)  # A check may have decided it meanwhile.
+            outcome = await self.settle_outcome(forward.gid, failure.cause)  # A check may have decided it meanwhile.
         except LockTimeout as timeout:
             raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout  # The outcome is unknown.
+
         if payloads:
             await self.send(self.placement["broker"][0], End(gid=forward.gid, outcome=outcome))
-        if outcome != COMMIT:
-            raise RpcError(accounts.code_of(cause), why or "it was rolled back before")
+        if outcome != LocalOutcome.COMMIT:
+            raise RpcError(accounts.error_code_of(failure.cause), failure.text)
 
-    async def attempt(self, forward: Forward, effects: dict[str, Effects], payloads: list[Payload]) -> tuple[str, str]:
-        """Steps 1 and 3. Return why they failed, as a text and as a cause, or two empty strings."""
+    async def try_to_commit(
+        self, forward: Forward, effects: dict[str, Effects], payloads: list[Payload]
+    ) -> Failure | None:
+        """Steps 1 and 3: send the half message, then run the local transaction. Return the failure, if any."""
         broker = self.placement["broker"][0]
         try:
             if payloads:
                 await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), self.options.half_timeout, HalfOk)
         except RpcError as refusal:
-            return refusal.text, BROKER_UNAVAILABLE
+            return Failure(refusal.text, Cause.BROKER_UNAVAILABLE)
+
         try:
             await self.carry_out(forward, effects)
         except LockTimeout as timeout:
-            return str(timeout), LOCK_TIMEOUT
+            return Failure(str(timeout), Cause.LOCK_TIMEOUT)
         except RpcError as refusal:
-            return refusal.text, cause_of(refusal)
-        return "", ""
+            return Failure(refusal.text, cause_of(refusal))
+        return None
 
     async def carry_out(self, forward: Forward, effects: dict[str, Effects]) -> None:
         """Step 3, the local transaction: change the accounts and save the outcome, unless there is one."""
         async with self.database.transaction("local") as transaction:
-            if await transaction.get(f"outcome/{forward.gid}", str) is not None:
+            if await transaction.get(f"outcome/{forward.gid}", LocalOutcome) is not None:
                 return  # The request came twice, or a check came first.
-            await accounts.change_all(transaction, effects[self.node_id])
-            await transaction.put(f"outcome/{forward.gid}", COMMIT)
-            self.emit(Decided(gid=forward.gid, decision="commit", participants=sorted(effects)), durable=True)
+            await accounts.apply_effects(transaction, effects[self.node_id])
+            await transaction.put(f"outcome/{forward.gid}", LocalOutcome.COMMIT)
+            self.emit(Decided(gid=forward.gid, decision=Outcome.COMMIT, participants=sorted(effects)), durable=True)
             self.emit(AcceptedTransfer(gid=forward.gid, legs=forward.legs), durable=True)
-            self.record_effects(forward.gid, effects[self.node_id])
+            accounts.record_effects(self, forward.gid, effects[self.node_id])
 
-    def record_effects(self, gid: str, effects: Effects) -> None:
-        """Record the changes of this transaction. Call it last, so that the events are on disk with them."""
-        self.emit(Prepared(gid=gid, effects=effects), durable=True)
-        self.emit(BranchCommitted(gid=gid), durable=True)
+    async def settle_outcome(self, gid: str, cause: str) -> LocalOutcome:
+        """Return the outcome of a local transaction. If there is none yet, roll it back for this cause.
 
-    async def outcome(self, gid: str, cause: str) -> str:
-        """Return the outcome of a local transaction. If there is none yet, roll it back for this cause."""
+        This is the fence. Reading the row `outcome/` locks it, and `carry_out` reads the same row first. So either the
+        local transaction commits and this returns its outcome, or this saves a rollback and the local transaction does
+        nothing.
+        """
         async with self.database.transaction("fence") as transaction:
-            outcome: str | None = await transaction.get(f"outcome/{gid}", str)
+            outcome: LocalOutcome | None = await transaction.get(f"outcome/{gid}", LocalOutcome)
             if outcome is None:
-                await self.fence(transaction, gid, cause)
-        return outcome or ROLLBACK
+                await self.save_rollback(transaction, gid, cause)
+        return outcome or LocalOutcome.ROLLBACK
 
-    async def fence(self, transaction: Transaction, gid: str, cause: str) -> None:
+    async def save_rollback(self, transaction: Transaction, gid: str, cause: str) -> None:
         """Save a rollback: the local transaction can no longer commit."""
-        await transaction.put(f"outcome/{gid}", ROLLBACK)
-        self.emit(Decided(gid=gid, decision="abort", participants=[], cause=cause), durable=True)
+        await transaction.put(f"outcome/{gid}", LocalOutcome.ROLLBACK)
+        self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=[], cause=cause), durable=True)
         self.emit(Aborted(gid=gid), durable=True)
 
     async def on_check(self, check: Check) -> None:
         """Step 5: answer the broker from the database, which survives a crash."""
         await self.send(check.src, End(gid=check.gid, outcome=await self.answer_check(check.gid)))
 
-    async def answer_check(self, gid: str) -> str:
+    async def answer_check(self, gid: str) -> LocalOutcome:
         """Return the outcome to tell the broker."""
-        return await self.outcome(gid, CHECK_BACK)
+        return await self.settle_outcome(gid, Cause.CHECK_BACK)
 
     async def on_deliver_parcel(self, deliver: Deliver) -> None:
-        """Change the accounts once, however often the message comes. Confirm it when this is on disk."""
+        """Consume a message, and confirm it when its effects are on disk."""
         payload = deliver.payload
         try:
-            async with self.database.transaction("consume") as transaction:
-                if await self.is_received(transaction, payload):
-                    self.emit(Absorbed(gid=payload.gid))
-                else:
-                    if objection := await accounts.objection(transaction, payload.effects, self.options.limit):
-                        raise RpcError(ErrorCode.ABORT, objection)
-                    await accounts.change_all(transaction, payload.effects)
-                    await transaction.put(f"inbox/{payload.gid}", value=True)
-                    self.record_effects(payload.gid, payload.effects)
+            await self.consume(payload)
         except (LockTimeout, RpcError):
             return  # Not confirmed: it will come again.
         await self.reply(deliver, Consumed(gid=payload.gid))
 
+    async def consume(self, payload: Payload) -> None:
+        """Change the accounts once, however often the message comes; raises RpcError or LockTimeout."""
+        async with self.database.transaction("consume") as transaction:
+            if await self.is_received(transaction, payload):
+                self.emit(Absorbed(gid=payload.gid))
+                return
+            if objection := await accounts.find_objection(transaction, payload.effects, self.options.limit):
+                raise RpcError(ErrorCode.ABORT, objection)
+            await accounts.apply_effects(transaction, payload.effects)
+            await transaction.put(f"inbox/{payload.gid}", value=True)
+            accounts.record_effects(self, payload.gid, payload.effects)
+
     async def is_received(self, transaction: Transaction, payload: Payload) -> bool:
-        """Return whether the message came before. The transaction that consumes it must ask this."""
+        """Return whether the message came before. The transaction that consumes it must ask this.
+
+        The read locks the inbox row until that transaction ends. So two copies that arrive together cannot both find it
+        missing.
+        """
         return bool(await transaction.get(f"inbox/{payload.gid}", bool, default=False))
 
     async def on_audit(self, audit: Audit) -> None:
         """Tell a client the balances."""
-        await self.reply(audit, AuditOk(balances=await accounts.balances(self.database)))
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
 
 
 # The broker.
@@ -289,9 +329,9 @@ class Broker(Role["MessageTransactionOptions"]):
 
     async def start(self) -> None:
         """Continue with every message on disk."""
-        self.committing: set[str] = set()
+        self.committing: set[str] = set()  # Gids of messages whose commit is not on disk yet.
         for stored in self.store.scan("message/", StoredMessage).values():
-            self.spawn(partial(self.process_message, stored.gid))
+            self.spawn(self.process_message, stored.gid)
 
     async def on_half(self, half: Half) -> None:
         """Step 2: save a half message once, and confirm it when it is on disk."""
@@ -299,11 +339,13 @@ class Broker(Role["MessageTransactionOptions"]):
         if not self.is_known(gid):
             self.store.put(f"message/{gid}", StoredMessage(gid, half.payloads, half.src))
             self.emit(MessageStored(message=gid), durable=True)
-            self.spawn(partial(self.process_message, gid))
+            self.spawn(self.process_message, gid)
         await self.store.sync("half")
+        # A real Redis server may lose a message that it has confirmed (option `broker_sync`). These events record what
+        # it confirmed.
         if self.options.broker != "embedded":
             for payload in half.payloads:
-                self.emit(MessageAcknowledged(message=gid, consumer=self.consumer(payload)))
+                self.emit(MessageAcknowledged(message=gid, consumer=self.consumer_of(payload)))
         await self.reply(half, HalfOk())
 
     def is_known(self, gid: str) -> bool:
@@ -313,6 +355,8 @@ class Broker(Role["MessageTransactionOptions"]):
     async def process_message(self, gid: str) -> None:
         """Ask for the outcome of a half message, and deliver a committed one, until it is done or a dead letter."""
         while (stored := self.store.get(f"message/{gid}", StoredMessage)) is not None:
+            # A commit that is not on disk yet must not be delivered. Such a message only waits here: `check` asks
+            # nothing about it, and `on_end` delivers it after the sync.
             if stored.is_half or gid in self.committing:
                 await self.sleep(self.options.check_after)
                 await self.check(gid, stored.producer)
@@ -332,11 +376,11 @@ class Broker(Role["MessageTransactionOptions"]):
         stored.tries += 1
         self.store.put(f"message/{stored.gid}", stored)
         for payload in stored.payloads:
-            await self.send(self.consumer(payload), Deliver(payload=payload))
+            await self.send(self.consumer_of(payload), Deliver(payload=payload))
 
-    def consumer(self, payload: Payload) -> str:
+    def consumer_of(self, payload: Payload) -> str:
         """Return the node that consumes this part."""
-        return holder(next(iter(payload.effects)), self.placement["resource-manager"])
+        return holder_of(next(iter(payload.effects)), self.placement["resource-manager"])
 
     async def park(self, gid: str, stored: StoredMessage) -> None:
         """Make a message a dead letter: it is kept, but no longer delivered."""
@@ -354,7 +398,7 @@ class Broker(Role["MessageTransactionOptions"]):
             self.store.delete(f"dead/{stored.gid}")
             self.store.put(f"message/{stored.gid}", stored)
             self.emit(MessageStored(message=stored.gid), durable=True)
-            self.spawn(partial(self.process_message, stored.gid))
+            self.spawn(self.process_message, stored.gid)
         await self.store.sync("redeliver")
 
     async def check(self, gid: str, producer: str) -> None:
@@ -369,7 +413,7 @@ class Broker(Role["MessageTransactionOptions"]):
         stored: StoredMessage | None = self.store.get(f"message/{end.gid}", StoredMessage)
         if stored is None or not stored.is_half:
             return
-        if end.outcome != COMMIT:
+        if end.outcome != LocalOutcome.COMMIT:
             await self.forget(end.gid)
             return
         stored.is_half = False
@@ -377,18 +421,20 @@ class Broker(Role["MessageTransactionOptions"]):
         self.committing.add(end.gid)
         await self.store.sync("commit")  # A consumer must not see a message that a crash turns back into a half.
         self.committing.discard(end.gid)
-        # Read it again: if the disk had lost an earlier commit, its consumer may have confirmed the message meanwhile.
+        # Read the message again, because it may be done by now. If the disk lost an earlier commit, the message was
+        # delivered before, and its consumer's confirmation may have arrived during the sync.
         stored = self.store.get(f"message/{end.gid}", StoredMessage)
         if stored is not None:
             await self.deliver(stored)
 
     async def on_consumed(self, consumed: Consumed) -> None:
         """Remove the part that a consumer has. When all are consumed, the message is done."""
+        # A confirmation may arrive after the message has become a dead letter.
         for table in ("message", "dead"):
             stored: StoredMessage | None = self.store.get(f"{table}/{consumed.gid}", StoredMessage)
             if stored is None:
                 continue
-            stored.payloads = [payload for payload in stored.payloads if self.consumer(payload) != consumed.src]
+            stored.payloads = [payload for payload in stored.payloads if self.consumer_of(payload) != consumed.src]
             if stored.payloads:
                 self.store.put(f"{table}/{consumed.gid}", stored)  # Needs no sync: a crash only repeats a delivery.
             else:
@@ -408,7 +454,7 @@ class Broker(Role["MessageTransactionOptions"]):
 # The pattern: options, checks, and what else a run needs to know.
 
 
-class MessageTransactionOptions(Holdings, frozen=True):
+class MessageTransactionOptions(AccountOptions, frozen=True):
     """The accounts, the broker, and the timeouts of the protocol."""
 
     broker: Literal["embedded", "redis"] = "embedded"
@@ -434,7 +480,7 @@ class MessageTransactionOptions(Holdings, frozen=True):
     """How long a transaction waits for a locked row."""
 
 
-def place(nodes: list[str]) -> Placement:
+def place_roles(nodes: list[str]) -> Placement:
     """Return the first node as the broker, the others as resource managers; one node alone is both."""
     return {"broker": nodes[:1], "resource-manager": nodes[1:] or nodes}
 
@@ -456,7 +502,7 @@ MESSAGE_TRANSACTION = Pattern(
         "refusals-justified",
     ),
     options=MessageTransactionOptions,
-    placement=place,
+    placement=place_roles,
     grace=2.0,
     broken=Variants("chaosctl.patterns.message_transaction_broken:BROKEN"),
     states={

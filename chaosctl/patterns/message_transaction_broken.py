@@ -1,7 +1,7 @@
 """Broken variants: common bugs in message transactions; each overrides one step of one role."""
 
 from chaosctl.node.role import Role, Transaction
-from chaosctl.patterns.message_transaction import COMMIT, Broker, Payload, ResourceManager
+from chaosctl.patterns.message_transaction import Broker, LocalOutcome, Payload, ResourceManager
 
 
 class CommitsUnknown(ResourceManager):
@@ -9,10 +9,10 @@ class CommitsUnknown(ResourceManager):
 
     violates = "atomic-commit"
 
-    async def answer_check(self, gid: str) -> str:
+    async def answer_check(self, gid: str) -> LocalOutcome:
         """Return "commit" if no outcome is saved."""
         async with self.database.transaction("look") as transaction:
-            outcome: str = await transaction.get(f"outcome/{gid}", str, COMMIT)
+            outcome: LocalOutcome = await transaction.get(f"outcome/{gid}", LocalOutcome, LocalOutcome.COMMIT)
         return outcome
 
 
@@ -21,7 +21,7 @@ class AnswersUnfenced(ResourceManager):
 
     violates = "atomic-commit"
 
-    async def fence(self, transaction: Transaction, gid: str, cause: str) -> None:
+    async def save_rollback(self, transaction: Transaction, gid: str, cause: str) -> None:
         """Save nothing, so that the local transaction can still commit."""
 
 
@@ -34,7 +34,7 @@ class NeverChecks(Broker):
         """Ask nothing."""
 
 
-class TakesEverythingIn(ResourceManager):
+class IgnoresInbox(ResourceManager):
     """Does not remember processed messages. A repeated message is applied again."""
 
     violates = "single-effect"
@@ -47,5 +47,5 @@ BROKEN: dict[str, type[Role]] = {
     "default-commit": CommitsUnknown,
     "no-fence": AnswersUnfenced,
     "no-check": NeverChecks,
-    "no-dedup": TakesEverythingIn,
+    "no-dedup": IgnoresInbox,
 }

@@ -6,6 +6,10 @@ leader what was accepted in each slot. It proposes that again, because it may be
 no-ops. New commands come after all of this. Two nodes that both think they lead are safe: their ballots differ, and
 acceptors accept only the higher one.
 
+A *slot* is a position in the log, from 1. For example, the promises report commands for slots 7 and 9, and slots up to
+6 are known to be chosen. The new leader proposes those two commands again, a no-op for slot 8, and new commands from
+slot 10 on.
+
 Leslie Lamport, "Paxos Made Simple" (2001), section 3, called "the paper" here. The learner is the store in
 state_machine.py. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
 synced. The log grows while a majority of the acceptors and a leader can reach each other in time. Membership is fixed.
@@ -14,7 +18,7 @@ With the option `lease`, a leader can answer reads without the log. Only such re
 linearizable while the speed of each clock is within `drift` of true time.
 """
 
-from functools import partial
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -41,8 +45,14 @@ from chaosctl.patterns.state_machine import (
 # Messages: the two phases, then the leader's heartbeat and its lease.
 
 
-Slots = dict[int, tuple[Ballot, Command]]
-"""The accepted command of each slot, with its ballot."""
+class Proposal(NamedTuple):
+    """A command, and the ballot under which it was proposed for a slot."""
+
+    ballot: Ballot
+    command: Command
+
+
+ProposalsBySlot = dict[int, Proposal]
 
 
 class PrepareLog(Message):
@@ -108,15 +118,19 @@ class LeaseGranted(Message):
 # The proposer, which may lead (paper, 2.2 and 3).
 
 
-FOLLOWER, PREPARING, LEADER = "follower", "preparing", "leader"
+State = Literal["follower", "preparing", "leader"]
+FOLLOWER: State = "follower"
+PREPARING: State = "preparing"
+LEADER: State = "leader"
+
+TIMER_MARGIN_S = 0.001
+"""The election timer sleeps this much longer, so that rounding cannot wake it just before its deadline."""
 
 
 class LogProposer(Role["MultiPaxosOptions"]):
     """Proposes commands while it leads. On disk: the last round that it used.
 
     Ballots decide who leads. If a node hears no leader for a random time, it begins phase 1 with a higher ballot.
-    `chosen_up_to`: all slots up to this one are chosen. `last`: the last slot proposed. `read_slot`: the last slot that
-    is chosen or, when this node became leader, might have been.
     """
 
     async def start(self) -> None:
@@ -125,11 +139,15 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.state = FOLLOWER
         self.ballot = NO_BALLOT
         self.leader = ""
-        self.highest_ballot = NO_BALLOT
-        self.chosen_up_to = self.last = self.read_slot = 0
-        self.promises: dict[str, Slots] = {}
-        self.proposed: dict[int, Command] = {}
-        self.accepted_by: dict[int, set[str]] = {}
+        self.highest_ballot = NO_BALLOT  # From heartbeats and refusals.
+        self.chosen_up_to = 0  # All slots up to this one are chosen.
+        self.last_slot = 0  # The last slot that was proposed.
+        # A read under the lease waits until its store has applied this slot. It is the highest slot that this leader
+        # has seen chosen, or that an earlier leader may have had chosen.
+        self.read_slot = 0
+        self.promises: dict[str, ProposalsBySlot] = {}  # By acceptor.
+        self.proposed: dict[int, Command] = {}  # By slot, until the command is chosen.
+        self.accepted_by: dict[int, set[str]] = {}  # The acceptors of each slot in `proposed`.
         self.reset_election_timer()
         self.spawn(self.run_election_timer)
 
@@ -141,9 +159,13 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def run_election_timer(self) -> None:
         """Begin phase 1 when no leader was heard in time. A leader hears its own heartbeats."""
         while True:
-            while 0 < (left := self.deadline - self.now()) <= self.options.election_timeout_max:
-                await self.sleep(left + 0.001)
-            await self.prepare()
+            remaining = self.deadline - self.now()
+            # No timeout is longer than the maximum, so more time remains only if a fault has set the clock back.
+            clock_was_set_back = remaining > self.options.election_timeout_max
+            if remaining <= 0 or clock_was_set_back:
+                await self.prepare()
+            else:
+                await self.sleep(remaining + TIMER_MARGIN_S)
 
     async def send_heartbeats(self, ballot: Ballot) -> None:
         """Send heartbeats while this node leads under this ballot."""
@@ -161,19 +183,21 @@ class LogProposer(Role["MultiPaxosOptions"]):
         Sending takes time, and this node may begin a new ballot meanwhile. So the ballot is an argument: a proposal of
         the old ballot must not go out under the new one.
         """
-        leading = Leading(ballot=ballot, last=self.last)
+        leading = Leading(ballot=ballot, last=self.last_slot)
         proposed = dict(self.proposed)
         if self.options.lease:
-            await self.tell_acceptors(AskLease(ballot=ballot, number=self.lease.ask(self.now())))
+            await self.tell_acceptors(AskLease(ballot=ballot, number=self.lease.record_request(self.now())))
         for node in self.placement["proposer"]:
             await self.send(node, leading)
         for node in self.placement["store"]:
             if node not in self.placement["proposer"]:  # Else the proposer beside it tells it.
                 await self.send(node, LeaderIs(leader=self.node_id, last=leading.last))
+
         for slot, command in proposed.items():
             accept = AcceptSlot(ballot=ballot, slot=slot, command=command)
             for acceptor in self.placement["acceptor"]:
-                if self.leads(ballot) and acceptor not in self.accepted_by.get(slot, self.nodes):
+                is_unanswered = slot in self.accepted_by and acceptor not in self.accepted_by[slot]
+                if self.leads(ballot) and is_unanswered:
                     await self.send(acceptor, accept)
 
     # Phase 1, for all open slots at once.
@@ -192,10 +216,14 @@ class LogProposer(Role["MultiPaxosOptions"]):
         await self.tell_acceptors(prepare)
 
     async def on_promise_log(self, promise: PromiseLog) -> None:
-        """Become leader once a majority has promised this ballot."""
+        """Become leader once a majority has promised this ballot.
+
+        An acceptor no longer reports the slots in its snapshot. They are chosen, so the leader must not mistake them
+        for holes and fill them with no-ops. This holds whichever ballot the promise is for.
+        """
         self.chosen_up_to = max(self.chosen_up_to, promise.snapshot_slot)
         if self.state == PREPARING and promise.ballot == self.ballot:
-            self.promises[promise.src] = {slot: (ballot, command) for slot, ballot, command in promise.accepted}
+            self.promises[promise.src] = {slot: Proposal(ballot, command) for slot, ballot, command in promise.accepted}
             if len(self.promises) >= self.phase_1_quorum():
                 await self.become_leader()
 
@@ -206,22 +234,22 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.leader = self.node_id
         self.proposed = {}
         self.accepted_by = {}
-        self.emit(BecameLeader(term=self.term(ballot), votes=sorted(self.promises)))
+        self.emit(BecameLeader(term=self.term_of(ballot), votes=sorted(self.promises)))
         reported = self.highest_accepted()
-        self.last = self.read_slot = max([self.chosen_up_to, *reported])
+        self.last_slot = self.read_slot = max([self.chosen_up_to, *reported])
         self.lease = self.new_lease()
-        for slot in range(self.chosen_up_to + 1, self.last + 1):
-            await self.propose(ballot, slot, reported[slot][1] if slot in reported else NOOP)
+        for slot in range(self.chosen_up_to + 1, self.last_slot + 1):
+            await self.propose(ballot, slot, reported[slot].command if slot in reported else NOOP)
         await self.tell_store()
-        self.spawn(partial(self.send_heartbeats, ballot))
+        self.spawn(self.send_heartbeats, ballot)
 
-    def highest_accepted(self) -> Slots:
+    def highest_accepted(self) -> ProposalsBySlot:
         """Return the proposal with the highest ballot that the promises report for each slot."""
-        highest: Slots = {}
+        highest: ProposalsBySlot = {}
         for accepted in self.promises.values():
-            for slot, entry in accepted.items():
-                if slot not in highest or entry[0] > highest[slot][0]:
-                    highest[slot] = entry
+            for slot, proposal in accepted.items():
+                if slot not in highest or proposal.ballot > highest[slot].ballot:
+                    highest[slot] = proposal
         return highest
 
     # Phase 2, slot by slot.
@@ -229,8 +257,8 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def on_submit(self, submit: Submit) -> None:
         """Propose a command for the next free slot, unless it is proposed already."""
         if self.state == LEADER and submit.command not in self.proposed.values():
-            self.last += 1
-            await self.propose(self.ballot, self.last, submit.command)
+            self.last_slot += 1
+            await self.propose(self.ballot, self.last_slot, submit.command)
 
     async def propose(self, ballot: Ballot, slot: int, command: Command) -> None:
         """Phase 2(a), if this node still leads under this ballot."""
@@ -256,14 +284,19 @@ class LogProposer(Role["MultiPaxosOptions"]):
     # The lease, and readers.
 
     def new_lease(self) -> "MasterLease":
-        """Return a lease that no acceptor has granted yet."""
+        """Return a lease that no acceptor has granted yet.
+
+        A rival needs a quorum of promises, so the lease is safe once too few acceptors are left to form one. With 5
+        acceptors and a quorum of 3, that takes 5 - 3 + 1 = 3 grants. The leader shortens the lease by `drift`, because
+        its own clock may run slow.
+        """
         needed = len(self.placement["acceptor"]) - self.phase_1_quorum() + 1
         return MasterLease(needed, self.options.lease * (1 - self.options.drift))
 
     async def on_lease_granted(self, granted: LeaseGranted) -> None:
         """Count an acceptor that granted the lease under this ballot."""
         if self.state == LEADER and granted.ballot == self.ballot:
-            self.lease.grant(granted.src, granted.number)
+            self.lease.record_grant(granted.src, granted.number)
 
     async def on_ask_slot(self, ask: AskSlot) -> None:
         """Tell a store which slot a read must wait for. Without a lease, do not answer: the store asks again."""
@@ -286,8 +319,10 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def on_leading(self, leading: Leading) -> None:
         """Follow the leader, unless this node has seen a higher ballot.
 
-        With leases, a candidate does not count its own ballot. Acceptors that granted a lease will not promise that
-        ballot, so refusing the leader would only depose it, again and again.
+        Normally this node's own ballot counts among those it has seen. With leases, it counts only while this node
+        leads. A node that missed some heartbeats may have begun a higher ballot, which the acceptors refuse while the
+        leader has their lease. If that node then refused the leader, it would depose a working leader without being
+        able to replace it.
         """
         counts_own = self.state == LEADER or not self.options.lease
         highest = max(self.highest_ballot, self.ballot) if counts_own else self.highest_ballot
@@ -298,15 +333,16 @@ class LogProposer(Role["MultiPaxosOptions"]):
         if leading.ballot != self.ballot:
             self.step_down("another leads")
         self.leader = leading.src
-        self.last = max(self.last, leading.last)
+        self.last_slot = max(self.last_slot, leading.last)
         self.reset_election_timer()
         await self.tell_store()
 
     def step_down(self, why: str) -> None:
         """Stop leading. The new leader is not known yet."""
         if self.state == LEADER:
-            self.emit(SteppedDown(term=self.term(self.ballot), why=why))
-        self.state, self.leader = FOLLOWER, ""
+            self.emit(SteppedDown(term=self.term_of(self.ballot), why=why))
+        self.state = FOLLOWER
+        self.leader = ""
 
     async def on_applied(self, applied: Applied) -> None:
         """Learn from the store beside this role which slots are applied. They need no phase 1."""
@@ -315,8 +351,9 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def tell_store(self) -> None:
         """Tell the store beside this role who leads."""
         if self.node_id in self.placement["store"]:
-            # A leader tells its own store of later slots when they are chosen.
-            last = self.chosen_up_to if self.leader == self.node_id else self.last
+            # The store asks other stores for the slots up to `last` that it lacks. A leader's own store need not ask
+            # for the slots after `chosen_up_to`: the leader sends it each of them when it is chosen.
+            last = self.chosen_up_to if self.leader == self.node_id else self.last_slot
             await self.send(self.node_id, LeaderIs(leader=self.leader, last=last))
 
     async def tell_acceptors(self, body: Message) -> None:
@@ -326,38 +363,46 @@ class LogProposer(Role["MultiPaxosOptions"]):
 
     def phase_1_quorum(self) -> int:
         """Return how many acceptors must promise before a node leads."""
-        return self.options.promises_of(self.placement["acceptor"])
+        return self.options.promises_needed(self.placement["acceptor"])
 
     def phase_2_quorum(self) -> int:
         """Return how many acceptors choose a command by accepting it under one ballot."""
-        return self.options.acceptances_of(self.placement["acceptor"])
+        return self.options.acceptances_needed(self.placement["acceptor"])
 
-    def term(self, ballot: Ballot) -> int:
-        """Return a ballot as one number, for events. Higher ballots have higher numbers."""
-        return ballot[0] * len(self.nodes) + self.nodes.index(ballot[1])
+    def term_of(self, ballot: Ballot) -> int:
+        """Return a ballot as one number, for events. Higher ballots have higher numbers.
+
+        The checks of elections compare terms, which are plain numbers. With three nodes, round 4 of the second node is
+        term 4 * 3 + 1 = 13.
+        """
+        round_, proposer = ballot
+        return round_ * len(self.nodes) + self.nodes.index(proposer)
 
 
 # The acceptor (paper, 2.2).
 
 
-SLOT = "accepted/"
+ACCEPTED_PREFIX = "accepted/"
 
 
 class LogAcceptor(Role["MultiPaxosOptions"]):
     """Promises ballots, for all slots at once, and accepts commands. Both are on disk before it answers.
 
-    A lease is a promise to promise nothing to other nodes for a while. It is not on disk: after a crash, an acceptor
-    that promised anything before behaves as if it had just granted one.
+    While an acceptor has granted a lease, it refuses the `PrepareLog` of every other node. The lease is not on disk, so
+    a restarted acceptor cannot know whether it granted one, or to whom. If it has ever promised a ballot, it therefore
+    refuses all nodes for the length of one lease.
     """
 
     async def start(self) -> None:
         """Restart with what was synced."""
         self.promised = self.store.get("promised", Ballot, NO_BALLOT)
         self.snapshot_slot = self.store.get("cut", int, 0)
-        self.lease_holder = ""
+        self.lease_holder: str | None = None
         self.leased_until = self.now() + self.lease_duration() if self.promised > NO_BALLOT else 0.0
-        entries = self.store.scan(SLOT, tuple[Ballot, Command])
-        self.accepted: Slots = {int(key.removeprefix(SLOT)): entry for key, entry in entries.items()}
+        rows = self.store.scan(ACCEPTED_PREFIX, Proposal)
+        self.accepted: ProposalsBySlot = {
+            int(key.removeprefix(ACCEPTED_PREFIX)): proposal for key, proposal in rows.items()
+        }
 
     async def on_prepare_log(self, prepare: PrepareLog) -> None:
         """Phase 1(b): promise, and report what was accepted. Refuse while another node has the lease."""
@@ -366,7 +411,7 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
             await self.reply(prepare, RefusedLog(promised=self.promised))
             return
         self.promise(prepare.ballot)
-        accepted = [(slot, *entry) for slot, entry in self.accepted.items() if slot >= prepare.first]
+        accepted = [(slot, *proposal) for slot, proposal in self.accepted.items() if slot >= prepare.first]
         snapshot_slot = self.snapshot_slot
         await self.store.sync("promise")
         await self.reply(prepare, PromiseLog(ballot=prepare.ballot, accepted=accepted, snapshot_slot=snapshot_slot))
@@ -377,8 +422,8 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
             await self.reply(accept, RefusedLog(promised=self.promised))
             return
         self.promise(accept.ballot)
-        self.accepted[accept.slot] = (accept.ballot, accept.command)
-        self.store.put(f"{SLOT}{accept.slot}", (accept.ballot, accept.command))
+        self.accepted[accept.slot] = Proposal(accept.ballot, accept.command)
+        self.store.put(f"{ACCEPTED_PREFIX}{accept.slot}", Proposal(accept.ballot, accept.command))
         accepted = ProposalAccepted(slot=accept.slot, ballot=accept.ballot, value=accept.command)
         self.emit(accepted, durable=True)
         await self.store.sync("accept")
@@ -387,7 +432,8 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
     async def on_ask_lease(self, ask: AskLease) -> None:
         """Grant a lease to the leader whose ballot is promised. It begins now, by this node's clock."""
         if ask.ballot == self.promised:
-            self.lease_holder, self.leased_until = ask.src, self.now() + self.lease_duration()
+            self.lease_holder = ask.src
+            self.leased_until = self.now() + self.lease_duration()
             await self.store.sync("lease")  # Without a promise on disk, it would forget the lease in a crash.
             await self.reply(ask, LeaseGranted(ballot=ask.ballot, number=ask.number))
 
@@ -395,12 +441,12 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
         """Return for how long this acceptor keeps a lease: long enough even if its clock runs fast."""
         return self.options.lease * (1 + self.options.drift)
 
-    async def on_snapshotted(self, news: Snapshotted) -> None:
+    async def on_snapshotted(self, message: Snapshotted) -> None:
         """Delete slots that are in a snapshot on this node. Promises tell a new leader that they are chosen."""
-        for slot in [slot for slot in self.accepted if slot <= news.slot]:
+        for slot in [slot for slot in self.accepted if slot <= message.slot]:
             del self.accepted[slot]
-            self.store.delete(f"{SLOT}{slot}")
-        self.snapshot_slot = max(self.snapshot_slot, news.slot)
+            self.store.delete(f"{ACCEPTED_PREFIX}{slot}")
+        self.snapshot_slot = max(self.snapshot_slot, message.slot)
         self.store.put("cut", self.snapshot_slot)
 
     def promise(self, ballot: Ballot) -> None:
@@ -417,34 +463,47 @@ class LogAcceptor(Role["MultiPaxosOptions"]):
 class MasterLease:
     """A leader's lease: until it ends, no other node can lead, so the leader knows the end of the log without a round.
 
-    `needed` acceptors must grant it, so many that every quorum of phase 1 has one of them. `duration` is in seconds.
-    The leader counts from before it asked, and less than `lease`; an acceptor from when it grants, and more (C. Gray,
-    D. Cheriton, "Leases", 1989, section 3.1; T. Chandra, R. Griesemer, J. Redstone, "Paxos Made Live", 2007, section
-    5.2).
+    `needed` acceptors must grant it, so many that every quorum of phase 1 includes one of them. `duration` is in
+    seconds.
+
+    The lease must end at the leader before it ends at any acceptor. So the leader counts from the moment it asks, and
+    an acceptor from the later moment at which it grants. They also allow for clock drift: with `lease = 1` and `drift =
+    0.1`, the leader counts 0.9 s and an acceptor 1.1 s.
+
+    C. Gray, D. Cheriton, "Leases" (1989), section 3.1; T. Chandra, R. Griesemer, J. Redstone, "Paxos Made Live" (2007),
+    section 5.2.
     """
 
     def __init__(self, needed: int, duration: float) -> None:
-        self._needed, self._duration = needed, duration
-        self._asked: dict[int, float] = {}
-        self._granted: dict[str, float] = {}
-        self.number = 0
+        self._needed = needed
+        self._duration = duration
+        self._requested_at: dict[int, float] = {}  # By the number of the request.
+        self._granted_at: dict[str, float] = {}  # By acceptor: when its latest grant began.
+        self.request_count = 0
 
-    def ask(self, now: float) -> int:
-        """Note a request that is sent now, and return its number."""
-        self._asked = {number: at for number, at in self._asked.items() if now < at + self._duration}
-        self.number += 1
-        self._asked[self.number] = now
-        return self.number
+    def record_request(self, now: float) -> int:
+        """Note a request that is sent now, and return its number.
 
-    def grant(self, acceptor: str, number: int) -> None:
+        Requests older than one lease are forgotten, because a grant for one of them would have expired already.
+        """
+        self._requested_at = {number: at for number, at in self._requested_at.items() if now < at + self._duration}
+        self.request_count += 1
+        self._requested_at[self.request_count] = now
+        return self.request_count
+
+    def record_grant(self, acceptor: str, number: int) -> None:
         """Count a grant. It begins when it was requested."""
-        if number in self._asked:
-            self._granted[acceptor] = max(self._granted.get(acceptor, 0.0), self._asked[number])
+        if number in self._requested_at:
+            self._granted_at[acceptor] = max(self._granted_at.get(acceptor, 0.0), self._requested_at[number])
 
     def is_valid(self, now: float) -> bool:
-        """Return whether the lease has not ended: no other node can lead."""
-        latest = sorted(self._granted.values(), reverse=True)
-        return len(latest) >= self._needed and now < latest[self._needed - 1] + self._duration
+        """Return whether the lease has not ended: no other node can lead.
+
+        At least `needed` grants must still be running. If 3 are needed, the lease ends when the third newest grant
+        does.
+        """
+        newest_first = sorted(self._granted_at.values(), reverse=True)
+        return len(newest_first) >= self._needed and now < newest_first[self._needed - 1] + self._duration
 
 
 class LeasedStore(ReadIndexStore):
@@ -458,7 +517,10 @@ class LeasedStore(ReadIndexStore):
 
     async def on_read(self, read: Read) -> None:
         """Ask the leader for a slot, or put the read into the log."""
-        await (super().on_read(read) if self.options.lease else LogStore.on_read(self, read))
+        if self.options.lease:
+            await super().on_read(read)
+        else:
+            await LogStore.on_read(self, read)
 
 
 # The pattern: options, checks, and what else a run needs to know.

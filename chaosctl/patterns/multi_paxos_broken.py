@@ -2,7 +2,7 @@
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, ReadOk
-from chaosctl.patterns.multi_paxos import LEADER, LeasedStore, LogProposer, Slots
+from chaosctl.patterns.multi_paxos import LEADER, LeasedStore, LogProposer, ProposalsBySlot
 
 
 class ReadsItsCopy(LeasedStore):
@@ -20,9 +20,11 @@ class FirstSlotOnly(LogProposer):
 
     violates = "agreement"
 
-    def highest_accepted(self) -> Slots:
+    def highest_accepted(self) -> ProposalsBySlot:
         """Return the reported proposal of the first open slot only."""
-        return {slot: entry for slot, entry in super().highest_accepted().items() if slot == self.chosen_up_to + 1}
+        return {
+            slot: proposal for slot, proposal in super().highest_accepted().items() if slot == self.chosen_up_to + 1
+        }
 
 
 class LazyLease(LogProposer):
@@ -32,7 +34,7 @@ class LazyLease(LogProposer):
 
     def holds_lease(self) -> bool:
         """Return whether this node leads, and has asked for a lease."""
-        return self.state == LEADER and self.lease.number > 0
+        return self.state == LEADER and self.lease.request_count > 0
 
 
 BROKEN: dict[str, type[Role]] = {

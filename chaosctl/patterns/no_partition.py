@@ -13,7 +13,7 @@ has heard the other one since its start. So a copy that restarts alone waits: it
 from typing import Literal
 
 from chaosctl.node.pattern import Pattern, Timeout
-from chaosctl.patterns.primary_backup import Entry, PrimaryBackupOptions, Server, View
+from chaosctl.patterns.primary_backup import Entries, PrimaryBackupOptions, Server, View
 
 
 class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
@@ -23,12 +23,15 @@ class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
     suspect: Timeout = 0.3
 
 
+# Broken variants: each overrides one step of the server in primary_backup.py.
+
+
 class AnswersFirst(Server):
     """Confirms a write before the backup has it. A crash in between loses the write."""
 
     violates = "linearizable"
 
-    async def confirm_write(self, view: View, entries: dict[str, Entry]) -> None:
+    async def confirm_write(self, view: View, entries: Entries) -> None:
         """Return at once."""
 
 
@@ -37,7 +40,7 @@ class KeepsOldCopy(Server):
 
     violates = "linearizable"
 
-    def replace(self, entries: dict[str, Entry]) -> None:
+    def replace_entries(self, entries: Entries) -> None:
         """Keep the old data."""
 
 

@@ -10,15 +10,18 @@ A storefront accepts an order even if it can reach no other part. It then repeat
        └────── no stock has a unit ───────────────────────────────> refused
 
 So an order that a customer was told of is never lost. It is sold and charged once, or not at all, and no unit is sold
-twice. The price: customers see data that may be as old as `expiry`, and an order stays pending while a part that it
-needs is down.
+twice. The price: customers see data that may be as old as the option `expiry`, and an order stays pending while a part
+that it needs is down.
+
+BASE stands for basically available, soft state, eventually consistent. *Soft state* is data that a storefront keeps
+only in memory and fetches again and again: here, the levels. An *audit* is a client that reads the records of every
+part, so that the checks can compare them.
 
 D. Pritchett, "BASE: An ACID Alternative" (2008). Messages may be lost, late, doubled or out of order, and a node comes
 back from a crash with what it synced. Clocks may run a tenth too fast or too slow.
 """
 
 from collections import Counter, defaultdict
-from functools import partial
 from itertools import islice
 from typing import Annotated, Literal, NamedTuple
 
@@ -47,8 +50,13 @@ class Order(msgspec.Struct):
     """The version, which grows with every change."""
     status: Status = "pending"
     sold: bool = False
+    """A stock has sold a unit for it. Only the charge is left to do."""
     asked: str = ""
-    """The stock that may have sold a unit, or the till that may have charged the order. Asked until it answers."""
+    """The node whose answer the order waits for, or "" if there is none: a stock until `sold` is true, then a till.
+
+    It is on disk before the request leaves. That node may have acted even if its answer was lost. So the storefront
+    asks the same node again, also after a crash: another one would sell or charge a second time.
+    """
     tried: list[str] = []
     """Stocks that had no unit left."""
 
@@ -240,22 +248,25 @@ class Stock(Role["OrdersOptions"]):
         for key, (item, sold) in self.store.scan("order/", tuple[int, bool]).items():
             self.remember_answer(int(key.removeprefix("order/")), item, sold=sold)
         for item in range(self.options.items):
-            self.emit(Stocked(item=item, left=self.left(item)))
+            self.emit(Stocked(item=item, left=self.units_left(item)))
 
     def quota(self) -> int:
-        """Return how many units of each item this stock owns."""
+        """Return how many units of each item this stock owns.
+
+        The first stocks get the remainder: 10 units in three stocks are 4, 3 and 3.
+        """
         stocks = self.placement["stock"]
         quota, remainder = divmod(self.options.units, len(stocks))
         has_extra_unit = stocks.index(self.node_id) < remainder
         return quota + 1 if has_extra_unit else quota
 
-    def left(self, item: int) -> int:
+    def units_left(self, item: int) -> int:
         """Return how many of an item are not sold yet."""
         return self.quota() - self.sold_by_item[item]
 
     async def on_levels(self, levels: Levels) -> None:
         """Return what is left once this is on disk. Else a crash could take back a sale that was counted here."""
-        left = [self.left(item) for item in range(self.options.items)]
+        left = [self.units_left(item) for item in range(self.options.items)]
         await self.store.sync("levels")
         await self.reply(levels, LevelsOk(left=left))
 
@@ -268,11 +279,11 @@ class Stock(Role["OrdersOptions"]):
 
     def sell(self, number: int, item: int) -> None:
         """Sell or refuse. This is on disk with the next sync."""
-        sold = self.left(item) > 0
+        sold = self.units_left(item) > 0
         self.remember_answer(number, item, sold=sold)
         self.store.put(f"order/{number}", (item, sold))
         if sold:
-            self.emit(Sold(order=number, item=item, left=self.left(item)), durable=True)
+            self.emit(Sold(order=number, item=item, left=self.units_left(item)), durable=True)
         else:
             self.emit(FoundEmpty(order=number, item=item))
 
@@ -300,11 +311,11 @@ class Till(Role["OrdersOptions"]):
     async def on_charge(self, charge: Charge) -> None:
         """Charge the order, unless this was done before. It is on disk before the answer."""
         if charge.number not in self.charged:
-            self.book(charge.number)
+            self.record_charge(charge.number)
         await self.store.sync("charge")
         await self.reply(charge, ChargeOk())
 
-    def book(self, number: int) -> None:
+    def record_charge(self, number: int) -> None:
         """Charge the order. This is on disk with the next sync."""
         self.charged[number] += 1
         self.store.put(f"charge/{number}", value=True)
@@ -361,9 +372,9 @@ class Storefront(Role["OrdersOptions"]):
             if order.owner == self.node_id:
                 self.share_later(number)
                 if order.status == "pending":
-                    self.spawn(partial(self.fulfil, number))
-        self.spawn(self.refresh)
-        self.spawn(self.share)
+                    self.spawn(self.fulfil, number)
+        self.spawn(self.poll_levels)
+        self.spawn(self.share_periodically)
 
     # Customers.
 
@@ -378,7 +389,7 @@ class Storefront(Role["OrdersOptions"]):
         """Accept the order. It is on disk before the customer hears of it, and needs no other part."""
         if place.number not in self.orders:
             self.save(place.number, Order(place.item, self.node_id))
-            self.spawn(partial(self.fulfil, place.number))
+            self.spawn(self.fulfil, place.number)
         await self.store.sync("place")
         await self.reply(place, PlaceOk(status=self.orders[place.number].status))
 
@@ -389,13 +400,17 @@ class Storefront(Role["OrdersOptions"]):
 
     async def on_books(self, books: Books) -> None:
         """Return all orders."""
-        listed = [(number, order.item, order.status) for number, order in sorted(self.orders.items())]
-        await self.reply(books, BooksOk(orders=listed))
+        orders = [(number, order.item, order.status) for number, order in sorted(self.orders.items())]
+        await self.reply(books, BooksOk(orders=orders))
 
     # From a pending order to a filled or refused one. Each step is on disk before the next one begins.
 
     async def fulfil(self, number: int) -> None:
-        """Have one stock sell a unit, then one till charge the order. Refuse it if no stock has a unit left."""
+        """Have one stock sell a unit, then one till charge the order. Refuse it if no stock has a unit left.
+
+        After a crash, this runs again from the top. The saved fields `asked` and `sold` make it skip the steps that are
+        done.
+        """
         order = self.orders[number]
         assert order.owner == self.node_id, "one storefront leads an order: the one that accepted it"
         while not order.sold:
@@ -417,13 +432,17 @@ class Storefront(Role["OrdersOptions"]):
         await self.settle(number, "filled")
 
     def choose_stock(self, order: Order) -> str | None:
-        """Return a stock that may have a unit, if there is one. Prefer stocks that have reported a unit lately."""
+        """Return a stock that may have a unit, if there is one. Prefer stocks that have reported a unit lately.
+
+        The levels may be out of date, so they never rule a stock out. An order is refused only after every stock has
+        itself answered that it has no unit.
+        """
         untried = [stock for stock in self.placement["stock"] if stock not in order.tried]
         if not untried:
             return None
         levels = self.fresh_levels()
-        likely = [stock for stock in untried if stock in levels and levels[stock][order.item]]
-        return self.random.choice(likely or untried)
+        in_stock = [stock for stock in untried if stock in levels and levels[stock][order.item]]
+        return self.random.choice(in_stock or untried)
 
     async def reserve(self, number: int, order: Order) -> bool:
         """Ask the order's stock until it answers, and return whether it sold a unit."""
@@ -475,12 +494,12 @@ class Storefront(Role["OrdersOptions"]):
 
     # Soft state.
 
-    async def refresh(self) -> None:
+    async def poll_levels(self) -> None:
         """Ask all stocks again and again what they have left."""
         while True:
             self.round += 1
             for stock in self.placement["stock"]:
-                self.spawn(partial(self.ask_levels, stock))
+                self.spawn(self.ask_levels, stock)
             await self.sleep(self.options.refresh)
 
     async def ask_levels(self, stock: str) -> None:
@@ -498,7 +517,12 @@ class Storefront(Role["OrdersOptions"]):
         return {stock: cached.left for stock, cached in self.levels.items() if self.is_fresh(cached.asked_at)}
 
     def is_fresh(self, asked_at: Timestamp) -> bool:
-        """Return whether an answer is younger than `expiry`, both by the clock and by the rounds since."""
+        """Return whether an answer is younger than `expiry`, both by the clock and by the rounds since.
+
+        The clock alone is not enough: if it is set back, an old answer looks young again. The count of refresh rounds
+        never goes back. With `expiry = 0.3` and `refresh = 0.05`, an answer expires after about six rounds, whatever
+        the clock says.
+        """
         age = self.now() - asked_at.time
         max_rounds = self.options.expiry / self.options.refresh
         return 0 <= age <= self.options.expiry and self.round - asked_at.round <= max_rounds
@@ -511,19 +535,20 @@ class Storefront(Role["OrdersOptions"]):
             if peer != self.node_id:
                 self.unshared[peer][number] = self.orders[number]
 
-    async def share(self) -> None:
+    async def share_periodically(self) -> None:
         """Send changed orders to the other storefronts."""
         while True:
             await self.sleep(self.options.refresh)
             for peer, orders in self.unshared.items():
                 if orders:
-                    self.spawn(partial(self.share_with, peer))
+                    self.spawn(self.share_with, peer)
 
     async def share_with(self, peer: str) -> None:
         """Send changed orders to one storefront. They stay in `unshared` until it confirms them."""
         unshared = self.unshared[peer]
         changed = [(number, unshared[number]) for number in sorted(islice(unshared, MAX_SHARED_ORDERS))]
-        await self.store.sync("share")  # What a crash here would undo must not be known elsewhere.
+        # Sync first. Otherwise a crash here could undo a change that the other storefront already has.
+        await self.store.sync("share")
         try:
             await self.rpc(peer, Share(orders=changed), self.options.request_timeout, ShareOk)
         except RpcError:
@@ -541,7 +566,7 @@ class Storefront(Role["OrdersOptions"]):
         await self.reply(share, ShareOk())
 
 
-# The pattern: options, broken variants, checks, and what else a run needs to know.
+# The pattern: options, checks, and what else a run needs to know.
 
 
 class OrdersOptions(Options, frozen=True):
@@ -557,6 +582,9 @@ class OrdersOptions(Options, frozen=True):
     """Maximum age of these data."""
     request_timeout: Timeout = 0.1
     """Time until an unanswered request is sent again."""
+
+
+# Broken variants: each overrides one step of one role.
 
 
 class AcknowledgesFirst(Storefront):

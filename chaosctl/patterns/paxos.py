@@ -12,7 +12,6 @@ safe whatever happens. It decides as long as a majority of the acceptors answer 
 other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
 """
 
-from functools import partial
 from typing import Literal
 
 import msgspec
@@ -223,7 +222,7 @@ class Proposer(Role["PaxosOptions"]):
         self.store.put("round", self.round)
         await self.store.sync("round")
         await self.tell_acceptors(Prepare(ballot=ballot))
-        self.spawn(partial(self.retransmit, ballot))
+        self.spawn(self.retransmit, ballot)
 
     async def on_promise(self, promise: Promise) -> None:
         """Phase 2(a): once a majority has promised this ballot, ask the acceptors to accept a value."""
@@ -261,11 +260,11 @@ class Proposer(Role["PaxosOptions"]):
 
     def phase_1_quorum(self) -> int:
         """Return how many acceptors must promise."""
-        return self.options.promises_of(self.placement["acceptor"])
+        return self.options.promises_needed(self.placement["acceptor"])
 
     def phase_2_quorum(self) -> int:
         """Return how many acceptors choose a value by accepting it under one ballot."""
-        return self.options.acceptances_of(self.placement["acceptor"])
+        return self.options.acceptances_needed(self.placement["acceptor"])
 
     async def on_refused(self, refused: Refused) -> None:
         """Give up a ballot that was outbid, and begin a higher one after a random pause, which grows each time."""
@@ -404,7 +403,7 @@ class Learner(Role["PaxosOptions"]):
 
     def phase_2_quorum(self) -> int:
         """Return how many acceptors choose a value by accepting it under one ballot."""
-        return self.options.acceptances_of(self.placement["acceptor"])
+        return self.options.acceptances_needed(self.placement["acceptor"])
 
     async def on_what_is_chosen(self, request: WhatIsChosen) -> None:
         """Tell a client the chosen value. If it is not known here, ask the acceptors first."""
@@ -437,11 +436,11 @@ class FlexibleQuorums(Options, frozen=True):
         """Return how many promises make phase 1 and how many acceptances make phase 2."""
         return self.phase_1 or usual, self.phase_2 or usual
 
-    def promises_of(self, acceptors: tuple[str, ...]) -> int:
+    def promises_needed(self, acceptors: tuple[str, ...]) -> int:
         """Return how many of these acceptors must promise."""
         return self.quorums(majority(len(acceptors)))[0]
 
-    def acceptances_of(self, acceptors: tuple[str, ...]) -> int:
+    def acceptances_needed(self, acceptors: tuple[str, ...]) -> int:
         """Return how many of these acceptors choose a value by accepting it under one ballot."""
         return self.quorums(majority(len(acceptors)))[1]
 

@@ -57,7 +57,7 @@ class ReportsAcceptedAsChosen(Acceptor):
     """Every role considers a value chosen after a single acceptance, instead of a majority."""
 
     violates = "learned-is-chosen"
-    also = (SeesOneAsChosen, LearnsFromAny)
+    companion_variants = (SeesOneAsChosen, LearnsFromAny)
 
     async def tell_learners(self, learn: Learn) -> None:
         """Report the accepted value as chosen."""

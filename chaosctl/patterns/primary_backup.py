@@ -6,6 +6,12 @@ nodes cannot tell a crash from a partition. The operator tells the backup `promo
 without the old primary. When this one returns, it replaces its data with a copy of the new primary's, and becomes the
 backup.
 
+A *view* says which server is the primary and which the backup. For example:
+
+    view 1   primary n1, backup n2   n1 crashes, and the operator promotes n2
+    view 2   primary n2, no backup   n1 returns, hears of view 2, and sends `Join`
+    view 3   primary n2, backup n1   n1 gets all entries in a `Transfer`
+
 P. Alsberg, J. Day, "A Principle for Resilient Sharing of Distributed Resources" (1976); views are numbered as in N.
 Budhiraja, K. Marzullo, F. Schneider, S. Toueg, "The Primary-Backup Approach" (1993). Messages may be lost, late,
 doubled or out of order, and a node comes back from a crash with what it synced. In mode "synchronous" the store is
@@ -22,7 +28,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Duration, Interval, Pattern, Timeout, Variants
-from chaosctl.node.requests import name_of
+from chaosctl.node.requests import request_id_of
 from chaosctl.node.role import Role
 from chaosctl.patterns.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.key_value import Read, ReadOk, Write, WriteOk
@@ -31,8 +37,15 @@ from chaosctl.patterns.leadership import BecameLeader, SteppedDown
 # Messages. Clients' messages are in key_value.py.
 
 
-Entry = tuple[int, Any]
-"""The number of a write and its value. Only the primary numbers writes, and each view begins with equal copies."""
+class Entry(NamedTuple):
+    """A value and the number of its write. Only the primary numbers writes, and each view begins with equal copies."""
+
+    sequence: int
+    value: Any
+
+
+Entries = dict[str, Entry]
+"""Entries by row: `key/NAME` has a key's value, and `client/NAME` the number of a client's last write request."""
 
 
 class View(NamedTuple):
@@ -40,7 +53,7 @@ class View(NamedTuple):
 
     number: int
     primary: str
-    backup: str = ""
+    backup: str = ""  # Empty while the primary is alone.
 
 
 class Announce(Message):
@@ -53,7 +66,7 @@ class Replicate(Message):
     """The primary copies these entries to its backup. Without entries, it asks whether the backup is in this view."""
 
     view: View
-    entries: dict[str, Entry]
+    entries: Entries
 
 
 class ReplicateOk(Message):
@@ -70,7 +83,7 @@ class Transfer(Message):
     """All entries, for the new backup. `base`: the last write before the primary was promoted."""
 
     view: View
-    entries: dict[str, Entry]
+    entries: Entries
     base: int
 
 
@@ -103,30 +116,34 @@ class Discarded(Event):
 # The servers.
 
 
-M = TypeVar("M", bound=Message)
+AnswerT = TypeVar("AnswerT", bound=Message)
 
 
 class Server(Role["PrimaryBackupOptions"]):
     """One of the two copies, on the first two nodes. The others only forward requests to the primary.
 
-    Rows: `key/` has the entries, `client/` the number of each client's last write. These are copied too, so a write
-    that comes twice has one effect, also after a promotion.
+    The number of each client's last write is copied with the data. So a write that comes twice has one effect, also
+    after a promotion.
     """
 
     async def start(self) -> None:
         """Restart in the view that was synced. Its primary does not lead before the backup has agreed."""
         self.view: View = self.store.get("view", View, View(1, *self.nodes[:2]))
-        self.newest = self.view
-        self.base: int = self.store.get("base", int, 0)
-        self.entries: dict[str, Entry] = self.store.scan("key/", Entry) | self.store.scan("client/", Entry)
-        self.leading = False
-        self.copied_up_to = 0
-        self.suspicion = Suspicion(self)  # About the other copy, once it was heard since the restart.
+        self.newest_view = self.view  # Ahead of `view` while this server is not part of the newest one.
+        self.base: int = self.store.get("base", int, 0)  # The last write before this server went on alone.
+        self.entries: Entries = self.store.scan("key/", Entry) | self.store.scan("client/", Entry)
+        self.last_sequence = highest_sequence(self.entries)
+        self.copied_up_to = 0  # In mode "asynchronous": the last write that the backup has confirmed.
+        # The entries that may be newer than `copied_up_to`. Keeping them apart saves a scan of all entries per batch.
+        self.uncopied = dict(self.entries)
+        self.is_leading = False  # This server is the primary and serves clients: see `confirm_view`.
+        # Watches the other copy's heartbeats, and suspects it if they stop. It watches nobody until the first one.
+        self.suspicion = Suspicion(self)
         self.spawn(self.send_heartbeats)
         if self.options.mode == "asynchronous":
-            self.spawn(self.copy_later)
+            self.spawn(self.replicate_periodically)
         if self.options.switch == "automatic":
-            self.spawn(self.watch)
+            self.spawn(self.watch_partner)
 
     # Clients.
 
@@ -135,99 +152,110 @@ class Server(Role["PrimaryBackupOptions"]):
 
         Otherwise an old primary could return old values, or a write that a promotion has discarded.
         """
-        if self.newest.primary != self.node_id:
-            await self.reply(read, await self.pass_on(read, ReadOk))
+        if self.newest_view.primary != self.node_id:
+            await self.reply(read, await self.forward(read, ReadOk))
             return
         self.refuse_unless_leading()
-        view, key = self.view, f"key/{read.key}"
-        seen = {key: self.entries[key]} if key in self.entries else {}
+
+        view = self.view  # Read before the sync: another view may begin while we wait for the disk.
+        row = f"key/{read.key}"
+        entry = self.entries.get(row)
         await self.store.sync("read")
-        await self.confirm_read(view, seen)
-        await self.reply(read, ReadOk(value=seen[key][1] if seen else None))
+        await self.confirm_read(view, {row: entry} if entry else {})
+        await self.reply(read, ReadOk(value=entry.value if entry else None))
 
     async def on_write(self, write: Write) -> None:
         """Save the write here, then at the backup, then answer. So the primary is never behind its backup."""
-        if self.newest.primary != self.node_id:
-            await self.reply(write, await self.pass_on(write, WriteOk))
+        if self.newest_view.primary != self.node_id:
+            await self.reply(write, await self.forward(write, WriteOk))
             return
         self.refuse_unless_leading()
-        client, number = name_of(write)
-        view = self.view
-        sequence = self.last_sequence() + 1
-        if self.entries.get(f"client/{client}", (0, -1))[1] >= number:
+        client, number = request_id_of(write)
+        last_request = self.entries.get(f"client/{client}")
+        if last_request is not None and last_request.value >= number:
             return  # It was done before, here or by an earlier primary.
-        entries = {f"key/{write.key}": (sequence, write.value), f"client/{client}": (sequence, number)}
-        self.keep(entries)
+
+        view = self.view
+        sequence = self.last_sequence + 1
+        entries = {f"key/{write.key}": Entry(sequence, write.value), f"client/{client}": Entry(sequence, number)}
+        self.save(entries)
         self.emit(Sequenced(sequence=sequence, key=write.key, value=write.value))
         await self.store.sync("write")
         await self.confirm_write(view, entries)
         await self.reply(write, WriteOk())
 
-    async def confirm_read(self, view: View, seen: dict[str, Entry]) -> None:
+    async def confirm_read(self, view: View, entries: Entries) -> None:
         """Return when the backup has what a read returns, and is in this view."""
-        await self.wait_for_backup(view, seen)
+        await self.wait_for_backup(view, entries)
 
-    async def confirm_write(self, view: View, entries: dict[str, Entry]) -> None:
+    async def confirm_write(self, view: View, entries: Entries) -> None:
         """Return when the backup has a write."""
         await self.wait_for_backup(view, entries)
 
-    async def wait_for_backup(self, view: View, entries: dict[str, Entry]) -> None:
+    async def wait_for_backup(self, view: View, entries: Entries) -> None:
         """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
-        if self.options.mode == "synchronous" and view.backup and not await self.copy(view, entries):
+        if self.options.mode == "synchronous" and view.backup and not await self.replicate(view, entries):
             raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm")
 
     def refuse_unless_leading(self) -> None:
         """Refuse a request before anything is written, if the backup cannot confirm it anyway."""
-        assert not self.leading or self.is_primary(), "only the primary of the newest view leads"
-        if not self.leading:
+        assert not self.is_leading or self.is_primary(), "only the primary of the newest view leads"
+        if not self.is_leading:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no backup, or another view")
 
-    async def pass_on(self, request: Message, answer: type[M]) -> M:
-        """Ask the primary. If it fails or does not answer, so does this request."""
-        return await self.rpc(self.newest.primary, request, 2 * self.options.request_timeout, answer)
+    async def forward(self, request: Message, answer: type[AnswerT]) -> AnswerT:
+        """Ask the primary. If it fails or does not answer, so does this request.
+
+        The primary may itself wait `request_timeout` for its backup, so this node waits twice as long.
+        """
+        return await self.rpc(self.newest_view.primary, request, 2 * self.options.request_timeout, answer)
 
     # The two copies.
 
-    async def copy(self, view: View, entries: dict[str, Entry]) -> bool:
-        """Return whether the backup is in this view, and has these entries on disk."""
+    async def replicate(self, view: View, entries: Entries) -> bool:
+        """Send entries to the backup. Return whether it is in this view, and has them on disk."""
+        request = Replicate(view=view, entries=entries)
         try:
-            await self.rpc(
-                view.backup, Replicate(view=view, entries=entries), self.options.request_timeout, ReplicateOk
-            )
+            await self.rpc(view.backup, request, self.options.request_timeout, ReplicateOk)
         except RpcError:
             return False
         return True
 
-    async def copy_later(self) -> None:
-        """In mode "asynchronous": copy new writes from time to time."""
+    async def replicate_periodically(self) -> None:
+        """In mode "asynchronous": send the backup the writes that it has not confirmed."""
         while True:
             await self.sleep(self.options.lag)
-            late = {key: entry for key, entry in self.entries.items() if entry[0] > self.copied_up_to}
             view = self.view
-            if late and self.leading and view.backup and await self.copy(view, late) and view == self.view:
-                self.copied_up_to = max(entry[0] for entry in late.values())
+            if not self.is_leading or not view.backup:
+                continue
+            batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
+            self.uncopied = dict(batch)
+            if batch and await self.replicate(view, batch) and view == self.view:
+                self.copied_up_to = highest_sequence(batch)
 
-    async def on_replicate(self, copy: Replicate) -> None:
+    async def on_replicate(self, request: Replicate) -> None:
         """Save newer entries before the answer. Refuse the primary of another view."""
-        if not self.accepts(copy):
+        if not self.accepts(request):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
-        self.keep({key: entry for key, entry in copy.entries.items() if entry[0] > self.entries.get(key, (0, None))[0]})
+        self.save({row: entry for row, entry in request.entries.items() if self.is_newer(row, entry)})
         await self.store.sync("copy")
-        await self.reply(copy, ReplicateOk())
+        await self.reply(request, ReplicateOk())
 
-    def accepts(self, copy: Replicate) -> bool:
+    def accepts(self, request: Replicate) -> bool:
         """Return whether this message is from the primary of the present view."""
-        return copy.view == self.view and self.view.backup == self.node_id
+        return request.view == self.view and self.view.backup == self.node_id
 
-    def keep(self, entries: dict[str, Entry]) -> None:
+    def is_newer(self, row: str, entry: Entry) -> bool:
+        """Return whether this entry is from a later write than the one here. Messages may overtake each other."""
+        return row not in self.entries or entry.sequence > self.entries[row].sequence
+
+    def save(self, entries: Entries) -> None:
         """Store these entries, on disk with the next sync."""
         self.entries |= entries
-        for key, entry in entries.items():
-            self.store.put(key, entry)
-
-    def last_sequence(self) -> int:
-        """Return the number of the last write here."""
-        return max((number for number, _ in self.entries.values()), default=0)
+        self.uncopied |= entries
+        self.last_sequence = max(self.last_sequence, highest_sequence(entries))
+        for row, entry in entries.items():
+            self.store.put(row, entry)
 
     # Views.
 
@@ -240,37 +268,38 @@ class Server(Role["PrimaryBackupOptions"]):
                 for node in self.nodes:
                     if node != self.node_id:
                         await self.send(node, Announce(view=view))
-                await self.confirm(view)
+                await self.confirm_view(view)
             await self.sleep(self.options.heartbeat)
 
-    async def confirm(self, view: View) -> None:
+    async def confirm_view(self, view: View) -> None:
         """Lead if the backup is in this view, or if the view has no backup."""
-        agreed = not view.backup or await self.copy(view, {})
+        agreed = not view.backup or await self.replicate(view, {})
         if view != self.view or not self.is_primary():
             return  # Another view began meanwhile.
         if agreed:
-            self.suspicion.hear(view.backup)
-            if not self.leading:
-                self.leading = True
+            # The backup's answer counts as its heartbeat. A primary without a backup watches nobody.
+            self.suspicion.hear(view.backup or None)
+            if not self.is_leading:
+                self.is_leading = True
                 self.emit(BecameLeader(term=view.number))
         elif self.options.mode == "synchronous":
             self.step_down("no-backup")
 
     def is_primary(self) -> bool:
         """Return whether this node is the primary, and knows no newer view."""
-        return self.view == self.newest and self.view.primary == self.node_id
+        return self.view == self.newest_view and self.view.primary == self.node_id
 
     def step_down(self, why: str) -> None:
         """Stop serving."""
-        if self.leading:
-            self.leading = False
+        if self.is_leading:
+            self.is_leading = False
             self.emit(SteppedDown(term=self.view.number, why=why))
 
     async def on_announce(self, announce: Announce) -> None:
         """Follow the newest view. A server that is not in it asks to join."""
-        if announce.view > self.newest:
+        if announce.view > self.newest_view:
             self.step_down("newer-view")
-            self.newest = announce.view
+            self.newest_view = announce.view
         if announce.view == self.view:
             self.suspicion.hear(announce.src)
         elif announce.view > self.view and self.node_id in self.nodes[:2]:
@@ -278,66 +307,93 @@ class Server(Role["PrimaryBackupOptions"]):
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` lets the backup go on alone. It then refuses the old primary."""
-        if command == "promote" and self.view == self.newest and self.view.backup == self.node_id:
+        if command == "promote" and self.view == self.newest_view and self.view.backup == self.node_id:
             self.go_alone()
 
-    async def watch(self) -> None:
-        """With an automatic switch, go on alone when the other copy is suspected. In a partition, this is wrong."""
+    async def watch_partner(self) -> None:
+        """With an automatic switch, go on alone when the other copy is suspected. In a partition, this is wrong.
+
+        `suspicion.node` is None until this server has heard the other copy in this view and since its own start. Until
+        then it must not go on alone: the other copy may have gone on alone already, with writes that are missing here.
+        """
         while True:
             await self.sleep(self.options.heartbeat)
-            if self.has_partner() and self.suspicion.of and self.suspicion.is_raised():
+            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
                 self.go_alone()
 
     def has_partner(self) -> bool:
         """Return whether this node is one of two in the newest view."""
-        return self.view == self.newest and bool(self.view.backup) and self.node_id in self.view
+        return self.view == self.newest_view and bool(self.view.backup) and self.node_id in self.view
 
     def go_alone(self) -> None:
         """Begin the next view without the other copy. This node leads it once it is on disk."""
-        self.base = self.last_sequence()
+        self.base = self.last_sequence
         self.store.put("base", self.base)
-        self.enter(View(self.view.number + 1, self.node_id))
+        self.enter_view(View(self.view.number + 1, self.node_id))
         self.emit(WentAlone(term=self.view.number), durable=True)
 
-    def enter(self, view: View) -> None:
+    def enter_view(self, view: View) -> None:
         """Enter a newer view. It is on disk with the next sync."""
         self.step_down("newer-view")
         self.view = view
-        self.newest = max(view, self.newest)
+        self.newest_view = max(view, self.newest_view)
         self.suspicion = Suspicion(self)
         self.copied_up_to = 0
+        self.uncopied = dict(self.entries)
         self.store.put("view", view)
 
     async def on_join(self, join: Join) -> None:
-        """Take a backup. From now on, this primary answers nothing that the backup does not have."""
+        """Take a backup. From now on, this primary answers nothing that the backup does not have.
+
+        A `Join` from the present backup means that it has not received its `Transfer`. It gets a new one, in the same
+        view.
+        """
         if not self.is_primary() or self.view.backup not in ("", join.src):
-            return
+            return  # Only a primary without another backup can take one.
         if not self.view.backup:
-            self.enter(View(self.view.number + 1, self.node_id, join.src))
+            self.enter_view(View(self.view.number + 1, self.node_id, join.src))
         transfer = Transfer(view=self.view, entries=dict(self.entries), base=self.base)
         await self.store.sync("view")  # With all entries: the backup must not have one that a crash here forgets.
         if transfer.view == self.view:
             await self.send(join.src, transfer)
 
     async def on_transfer(self, transfer: Transfer) -> None:
-        """Become the backup, and replace the data here with the primary's. Count the writes that this discards."""
+        """Become the backup, and replace the data here with the primary's. Count the writes that this discards.
+
+        If this server was the primary, it may have numbered writes that its backup never got. If the backup was
+        promoted after write 40 (`base`) and this server has reached 43, three writes are discarded.
+        """
         if transfer.view <= self.view:
             return  # It is late, and must not undo what was copied since.
-        if self.view.primary == self.node_id and self.last_sequence() > transfer.base:
-            late = [(key, value) for key, (number, value) in self.entries.items() if number > transfer.base]
-            values = [(key.removeprefix("key/"), value) for key, value in late if key.startswith("key/")]
-            writes = self.last_sequence() - transfer.base
-            self.emit(Discarded(term=self.view.number, base=transfer.base, writes=writes, values=values), durable=True)
-        self.enter(transfer.view)
-        self.replace(transfer.entries)
+        if self.view.primary == self.node_id and self.last_sequence > transfer.base:
+            self.report_discarded(transfer.base)
+        self.enter_view(transfer.view)
+        self.replace_entries(transfer.entries)
         await self.store.sync("transfer")
 
-    def replace(self, entries: dict[str, Entry]) -> None:
+    def report_discarded(self, base: int) -> None:
+        """Report the writes here after number `base`, which the new primary does not have."""
+        values = [
+            (row.removeprefix("key/"), entry.value)
+            for row, entry in self.entries.items()
+            if row.startswith("key/") and entry.sequence > base
+        ]
+        writes = self.last_sequence - base
+        self.emit(Discarded(term=self.view.number, base=base, writes=writes, values=values), durable=True)
+
+    def replace_entries(self, entries: Entries) -> None:
         """Replace all entries with these."""
-        for key in self.entries:
-            self.store.delete(key)
+        for row in self.entries:
+            self.store.delete(row)
         self.entries = {}
-        self.keep(entries)
+        self.uncopied = {}
+        self.last_sequence = 0
+        self.save(entries)
+
+
+def highest_sequence(entries: Entries) -> int:
+    """Return the number of the latest write among these entries, or 0 if there are none."""
+    return max((entry.sequence for entry in entries.values()), default=0)
 
 
 # The pattern: options, checks, and what else a run needs to know.

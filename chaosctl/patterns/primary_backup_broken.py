@@ -2,7 +2,7 @@
 
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import Role
-from chaosctl.patterns.primary_backup import Entry, Replicate, ReplicateOk, Server, View
+from chaosctl.patterns.primary_backup import Entries, Replicate, ReplicateOk, Server, View, highest_sequence
 
 
 class ReadsAlone(Server):
@@ -10,7 +10,7 @@ class ReadsAlone(Server):
 
     violates = "linearizable"
 
-    async def confirm_read(self, view: View, seen: dict[str, Entry]) -> None:
+    async def confirm_read(self, view: View, entries: Entries) -> None:
         """Return at once."""
 
 
@@ -19,9 +19,9 @@ class NoFence(Server):
 
     violates = "linearizable"
 
-    def accepts(self, copy: Replicate) -> bool:
+    def accepts(self, request: Replicate) -> bool:
         """Ignore the view."""
-        return bool(copy.view)
+        return bool(request.view)
 
 
 class AcknowledgesFirst(Server):
@@ -29,12 +29,13 @@ class AcknowledgesFirst(Server):
 
     violates = "linearizable"
 
-    async def on_replicate(self, copy: Replicate) -> None:
+    async def on_replicate(self, request: Replicate) -> None:
         """Answer before the sync."""
-        if not self.accepts(copy):
+        if not self.accepts(request):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
-        self.keep(copy.entries)
-        await self.reply(copy, ReplicateOk())
+        self.save(request.entries)
+        self.last_sequence = highest_sequence(self.entries)  # A late message may have overwritten the last write.
+        await self.reply(request, ReplicateOk())
 
 
 BROKEN: dict[str, type[Role]] = {

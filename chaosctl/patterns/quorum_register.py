@@ -9,6 +9,10 @@ Any two quorums share a replica, so an operation sees everything that ended befo
 too. The write of that value may have reached one replica only, and after one client has seen it, no other may read an
 older value.
 
+N is the number of replicas of a register. R of them are a quorum in the first phase, and W in the second, for reads and
+writes alike (options `n`, `r` and `w`). One operation at its coordinator is called a *round*, and every message carries
+the number of its round.
+
 H. Attiya, A. Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995); N. Lynch, A. Shvartsman,
 "Robust emulation of shared memory using dynamic quorum-acknowledged broadcasts" (1997), for several writers. Messages
 may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced. Registers are
@@ -17,8 +21,7 @@ it needs consensus.
 """
 
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 from zlib import crc32
 
 import msgspec
@@ -27,15 +30,35 @@ from msgspec import Meta
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
 from chaosctl.node.pattern import Options, Pattern, Timeout, Variants, majority
-from chaosctl.node.requests import is_new
+from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, ReadOk, Write, WriteOk
 
-Timestamp = tuple[int, str, int]
-"""Counter, writer, and how often the writer has started: after a crash, it may have forgotten the last counter. So no
-two writes share a timestamp.
+
+class Timestamp(NamedTuple):
+    """Orders the writes of a register. No two writes share one."""
+
+    counter: int
+    writer: str
+    starts: int
+    """How often the writer has started. After a crash, it may have forgotten its last counter."""
+
+
+class Copy(NamedTuple):
+    """A register at one replica."""
+
+    timestamp: Timestamp
+    value: Any
+
+
+UNWRITTEN = Copy(Timestamp(counter=0, writer="", starts=0), value=None)
+
+ROUNDS_PER_START = 1_000_000_000
+"""The size of the range of round numbers that each start of a node has for itself.
+
+After the second start, rounds are numbered from 2,000,000,001. So a late answer to a round from before the crash cannot
+be mistaken for an answer to a new one.
 """
-NEVER: Timestamp = (0, "", 0)
 
 
 # Messages: a query and an update, the two phases. Clients' messages are in key_value.py.
@@ -82,17 +105,21 @@ class CopiesDiffer(Event):
 
 @dataclass
 class Round:
-    """An operation of a client. `answers`: of the first phase. `stored`: replicas that have the value.
-
-    `is_saved`: the request is on the coordinator's disk. No replica may get a write before, so that a crash cannot
-    repeat it.
-    """
+    """A client's operation at its coordinator."""
 
     request: Read | Write
     is_saved: bool = True
-    answers: dict[str, tuple[Timestamp, Any]] = field(default_factory=dict)
+    """The coordinator has on disk that it has seen this request. A read does not need this, and begins with True.
+
+    The second phase of a write waits for it. Otherwise, after a crash, a duplicate of the request would look new, and
+    would store the same value again under a higher timestamp.
+    """
+    answers: dict[str, Copy] = field(default_factory=dict)
+    """The copy of each replica that has answered the first phase."""
     update: Update | None = None
-    stored: set[str] = field(default_factory=set)
+    """The message of the second phase, once that has begun."""
+    stored_at: set[str] = field(default_factory=set)
+    """The replicas that have answered the second phase."""
 
 
 class Replica(Role["RegisterOptions"]):
@@ -104,7 +131,7 @@ class Replica(Role["RegisterOptions"]):
         self.store.put("boot", self.starts)
         await self.store.sync("boot")
         self.rounds: dict[int, Round] = {}
-        self.issued: dict[int | str, int] = {}  # The last counter that this node gave a write, by key.
+        self.last_counter: dict[int | str, int] = {}  # The last counter that this node gave a write, by key.
         self.last_round = 0
 
     # The coordinator.
@@ -115,30 +142,36 @@ class Replica(Role["RegisterOptions"]):
 
     async def on_write(self, write: Write) -> None:
         """Begin a write. The request is saved during the first phase."""
-        if is_new(self.store, write):
+        if claim_request(self.store, write):
             number, round_ = self.begin(write, is_saved=False)
             await self.store.sync("request")
             round_.is_saved = True
             await self.begin_second_phase(number, round_)
 
     def begin(self, request: Read | Write, *, is_saved: bool = True) -> tuple[int, Round]:
-        """Begin the first phase, and return the number of the operation."""
+        """Begin the first phase, and return the new round with its number."""
         self.last_round += 1
-        number = self.starts * 1_000_000_000 + self.last_round  # Never used before: late answers must not count.
-        self.rounds[number] = round_ = Round(request, is_saved)
-        self.spawn(partial(self.repeat, number))
+        number = self.starts * ROUNDS_PER_START + self.last_round
+        round_ = Round(request, is_saved=is_saved)
+        self.rounds[number] = round_
+        self.spawn(self.retransmit, number)
         return number, round_
 
-    async def repeat(self, number: int) -> None:
+    async def retransmit(self, number: int) -> None:
         """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up."""
         deadline = self.now() + self.options.request_timeout
-        while (round_ := self.rounds.get(number)) and self.now() < deadline:
+        while number in self.rounds and self.now() < deadline:
+            round_ = self.rounds[number]
             for node in self.replicas_of(round_.request.key):
                 await self.send_phase(node, number, round_)
             await self.sleep(self.options.retry)
-        if round_ := self.rounds.pop(number, None):
-            surely_not = round_.update is None
-            code = ErrorCode.TEMPORARILY_UNAVAILABLE if surely_not else ErrorCode.TIMEOUT
+
+        if number in self.rounds:
+            round_ = self.rounds.pop(number)
+            # The first phase changes nothing, so the client can be told that its request failed. Once the second phase
+            # has begun, some replicas may have the value, and TIMEOUT says that the outcome is unknown.
+            had_no_effect = round_.update is None
+            code = ErrorCode.TEMPORARILY_UNAVAILABLE if had_no_effect else ErrorCode.TIMEOUT
             await self.reply(round_.request, Error(code=code, text="no quorum"))
 
     async def send_phase(self, node: str, number: int, round_: Round) -> None:
@@ -146,42 +179,46 @@ class Replica(Role["RegisterOptions"]):
         if round_.update is None:
             if node not in round_.answers:
                 await self.send(node, Query(round=number, key=round_.request.key))
-        elif node not in round_.stored:
+        elif node not in round_.stored_at:
             await self.send(node, round_.update)
 
     async def on_query_ok(self, answer: QueryOk) -> None:
         """Count an answer of the first phase."""
-        if (round_ := self.rounds.get(answer.round)) and round_.update is None:
-            round_.answers[answer.src] = (answer.timestamp, answer.value)
+        round_ = self.rounds.get(answer.round)
+        if round_ is not None and round_.update is None:
+            round_.answers[answer.src] = Copy(answer.timestamp, answer.value)
             await self.begin_second_phase(answer.round, round_)
 
     async def begin_second_phase(self, number: int, round_: Round) -> None:
         """Begin the second phase once a quorum has answered the first."""
         assert round_.update is None, "the second phase begins once"
         if round_.is_saved and number in self.rounds and len(round_.answers) >= self.quorum(self.options.r):
-            timestamp, value = self.choose(round_)
-            round_.update = update = Update(round=number, key=round_.request.key, timestamp=timestamp, value=value)
+            timestamp, value = self.choose_copy(round_)
+            round_.update = Update(round=number, key=round_.request.key, timestamp=timestamp, value=value)
             for node in self.replicas_of(round_.request.key):
-                await self.send(node, update)
+                await self.send(node, round_.update)
 
-    def choose(self, round_: Round) -> tuple[Timestamp, Any]:
+    def choose_copy(self, round_: Round) -> Copy:
         """Return what to store: for a read the newest copy, for a write its value with a higher timestamp."""
-        highest = max(round_.answers.values(), key=lambda answer: answer[0])
-        if any(timestamp != highest[0] for timestamp, _ in round_.answers.values()):
-            self.emit(CopiesDiffer(key=round_.request.key))
-        if isinstance(round_.request, Read):
-            return highest
         key = round_.request.key
-        self.issued[key] = max(highest[0][0], self.issued.get(key, 0)) + 1
-        return (self.issued[key], self.node_id, self.starts), round_.request.value
+        newest = max(round_.answers.values(), key=lambda copy: copy.timestamp)
+        if any(copy.timestamp != newest.timestamp for copy in round_.answers.values()):
+            self.emit(CopiesDiffer(key=key))
+        if isinstance(round_.request, Read):
+            return newest
+
+        # Concurrent writes through this node may have seen the same copies, and must still get different timestamps.
+        counter = max(newest.timestamp.counter, self.last_counter.get(key, 0)) + 1
+        self.last_counter[key] = counter
+        return Copy(Timestamp(counter, self.node_id, self.starts), round_.request.value)
 
     async def on_update_ok(self, stored: UpdateOk) -> None:
         """Answer the client once a quorum has the value."""
         round_ = self.rounds.get(stored.round)
         if round_ is None or round_.update is None:
             return
-        round_.stored.add(stored.src)
-        if len(round_.stored) >= self.quorum(self.options.w):
+        round_.stored_at.add(stored.src)
+        if len(round_.stored_at) >= self.quorum(self.options.w):
             del self.rounds[stored.round]
             await self.answer(round_, round_.update.value)
 
@@ -190,9 +227,16 @@ class Replica(Role["RegisterOptions"]):
         await self.reply(round_.request, ReadOk(value=value) if isinstance(round_.request, Read) else WriteOk())
 
     def replicas_of(self, key: int | str) -> tuple[str, ...]:
-        """Return the N nodes that have copies of this register. The hash of its key chooses the first one."""
-        place = crc32(str(key).encode()) % len(self.nodes) if self.options.n else 0
-        return (*self.nodes[place:], *self.nodes[:place])[: self.options.n or None]
+        """Return the N nodes that have copies of this register. The hash of its key chooses the first one.
+
+        The others follow it in the list of nodes, which wraps around. With five nodes and N = 3, a key that begins at
+        n4 is on n4, n5 and n1.
+        """
+        if not self.options.n:
+            return self.nodes
+        first = crc32(str(key).encode()) % len(self.nodes)
+        ring = self.nodes[first:] + self.nodes[:first]
+        return ring[: self.options.n]
 
     def quorum(self, configured: int) -> int:
         """Return the size of a quorum: the configured one, or a majority of the replicas."""
@@ -202,20 +246,24 @@ class Replica(Role["RegisterOptions"]):
 
     async def on_query(self, query: Query) -> None:
         """Return the copy here."""
-        timestamp, value = self.copy(query.key)
+        timestamp, value = self.local_copy(query.key)
         await self.reply(query, QueryOk(round=query.round, timestamp=timestamp, value=value))
 
     async def on_update(self, update: Update) -> None:
-        """Store the value if it is newer. It is on disk before the coordinator counts this replica."""
-        if update.timestamp > self.copy(update.key)[0]:
-            self.store.put(f"key/{update.key}", (update.timestamp, update.value))
+        """Store the value if it is newer. It is on disk before the coordinator counts this replica.
+
+        The sync is needed even if nothing is stored: another handler may have written the newer copy and still be
+        waiting for the disk.
+        """
+        if update.timestamp > self.local_copy(update.key).timestamp:
+            self.store.put(f"key/{update.key}", Copy(update.timestamp, update.value))
         await self.store.sync("update")
         await self.reply(update, UpdateOk(round=update.round))
 
-    def copy(self, key: int | str) -> tuple[Timestamp, Any]:
-        """Return the timestamp and the value here."""
-        timestamp, value = self.store.get(f"key/{key}", tuple[Timestamp, Any], (NEVER, None))
-        return timestamp, value
+    def local_copy(self, key: int | str) -> Copy:
+        """Return this replica's copy of a register."""
+        copy: Copy = self.store.get(f"key/{key}", Copy, UNWRITTEN)
+        return copy
 
 
 # The pattern: options, checks, and what else a run needs to know.

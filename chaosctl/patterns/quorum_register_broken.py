@@ -1,10 +1,8 @@
 """Broken variants: common bugs with quorums; each overrides one step."""
 
-from typing import Any
-
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, Write
-from chaosctl.patterns.quorum_register import QueryOk, Replica, Round, Timestamp
+from chaosctl.patterns.quorum_register import Copy, QueryOk, Replica, Round
 
 
 class NoWriteBack(Replica):
@@ -18,10 +16,10 @@ class NoWriteBack(Replica):
         if round_ is None or not isinstance(round_.request, Read):
             await super().on_query_ok(answer)
             return
-        round_.answers[answer.src] = (answer.timestamp, answer.value)
+        round_.answers[answer.src] = Copy(answer.timestamp, answer.value)
         if len(round_.answers) >= self.quorum(self.options.r):
             del self.rounds[answer.round]
-            await self.answer(round_, self.choose(round_)[1])
+            await self.answer(round_, self.choose_copy(round_).value)
 
 
 class LocalStamp(Replica):
@@ -29,11 +27,11 @@ class LocalStamp(Replica):
 
     violates = "linearizable"
 
-    def choose(self, round_: Round) -> tuple[Timestamp, Any]:
+    def choose_copy(self, round_: Round) -> Copy:
         """Consider only the copy here."""
         if isinstance(round_.request, Write):
-            round_.answers = {self.node_id: self.copy(round_.request.key)}
-        return super().choose(round_)
+            round_.answers = {self.node_id: self.local_copy(round_.request.key)}
+        return super().choose_copy(round_)
 
 
 BROKEN: dict[str, type[Role]] = {"no-writeback": NoWriteBack, "local-timestamp": LocalStamp}

@@ -5,13 +5,16 @@ a majority. Clients' commands go into the leader's log. An entry is committed wh
 leader cannot lack it: any two majorities share a voter, and nobody votes for a candidate whose log is older than its
 own. This file has two patterns: `raft-election` is the election alone, `raft` adds the log, under a key-value store.
 
+`Voter` is the election, and `Leadership` is what a leader does during one term. `Replica` extends `Voter` with the log.
+It hands committed commands to the store (state_machine.py), which calls an index a *slot*.
+
 Diego Ongaro, John Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), called "the paper" here; the
 names are those of its figure 2. Diego Ongaro, "Consensus: Bridging Theory and Practice" (2014), called "the thesis",
 for pre-vote, check-quorum and reads. Messages may be lost, late, doubled or out of order, and a node comes back from a
 crash with what it synced. Membership is fixed, and the log is never cut.
 """
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -23,29 +26,20 @@ from chaosctl.patterns.leadership import (
     BecameLeader,
     ElectionStarted,
     Executor,
+    HeartbeatRounds,
     LeaderSeen,
     Resource,
-    Rounds,
     SteppedDown,
     WhoLeads,
     WhoLeadsOk,
 )
-from chaosctl.patterns.state_machine import (
-    NOOP,
-    AskSlot,
-    Chosen,
-    Command,
-    LeaderIs,
-    ReadIndexStore,
-    SlotIs,
-    Submit,
-)
+from chaosctl.patterns.state_machine import NOOP, AskSlot, Chosen, Command, LeaderIs, ReadIndexStore, SlotIs, Submit
 
 # Messages: RequestVote and AppendEntries as in figure 2, and what the thesis adds.
 
 
 LogEnd = tuple[int, int]
-"""Term and index of a log's last entry. The greater pair belongs to the newer log (5.4.1)."""
+"""Term and index of a log's last entry. The greater pair belongs to the newer log (5.4.1): (3, 1) beats (2, 9)."""
 
 
 class RequestPreVote(Message):
@@ -93,7 +87,7 @@ class HeartbeatAck(Message):
     round: int
 
 
-class Entry(msgspec.Struct, frozen=True, gc=False):  # As Command.
+class Entry(msgspec.Struct, frozen=True, gc=False):  # Entries are many, and form no cycles.
     """A command, and the term in which a leader appended it to its log."""
 
     term: int
@@ -146,7 +140,10 @@ class VoteSplit(Event):
 
 
 class LeadsWith(Event):
-    """The log of a new leader: its last index, and from which index on its entries have which term."""
+    """The log of a new leader: its last index, and from which index on its entries have which term.
+
+    For a log with the terms 1, 1, 3, `last` is 3 and `terms` is [(1, 1), (3, 3)]: pairs of index and term.
+    """
 
     term: int
     last: int
@@ -173,8 +170,14 @@ class Committed(Event):
 # Leader election (paper, 5.2).
 
 
-FOLLOWER, PRE_CANDIDATE, CANDIDATE, LEADER = "follower", "pre-candidate", "candidate", "leader"
-ROUNDING_S = 1e-6  # Seconds. Sums of times may be wrong by less.
+State = Literal["follower", "pre-candidate", "candidate", "leader"]
+FOLLOWER: State = "follower"
+PRE_CANDIDATE: State = "pre-candidate"
+CANDIDATE: State = "candidate"
+LEADER: State = "leader"
+
+ROUNDING_ERROR_S = 1e-6
+"""A timer with less time left than this has ended: sums of floats are not exact."""
 
 
 class Voter(Role["VoterOptions"]):
@@ -182,11 +185,15 @@ class Voter(Role["VoterOptions"]):
 
     async def start(self) -> None:
         """Restart as a follower with the term and the vote that were synced."""
-        self.current_term, self.voted_for = self.store.get("vote", tuple[int, str], (0, ""))
+        vote: tuple[int, str] = self.store.get("vote", tuple[int, str], (0, ""))
+        self.current_term, self.voted_for = vote
         self.voters = self.placement["voter"]
-        self.state, self.leader = FOLLOWER, ""
-        self.is_opposed = False  # Another node has refused its vote in this election.
-        self.votes, self.heard = set[str](), set[str]()
+        self.peers = [node for node in self.voters if node != self.node_id]
+        self.state = FOLLOWER
+        self.leader: str | None = None
+        self.votes: set[str] = set()
+        self.was_refused = False  # A voter refused this candidate. Only the event `VoteSplit` depends on it.
+        self.active_followers: set[str] = set()  # Those that have answered this leader since its timer was reset.
         self.heard_leader_at: float | None = None
         self.leadership = Leadership(self)
         self.last_log: LogEnd = self.options.log_end(self.node_id)
@@ -196,18 +203,30 @@ class Voter(Role["VoterOptions"]):
     # Timers (thesis, 3.4).
 
     async def run_election_timer(self) -> None:
-        """When the timer ends, start an election. A leader that heard no majority steps down (thesis, 6.2)."""
+        """When the timer ends, start an election. A leader that heard no majority steps down (thesis, 6.2).
+
+        A leader holds no elections, so it uses the same timer for check-quorum. Each time the timer ends, it checks
+        that a majority has answered since the last time, and begins a new count.
+        """
         while True:
-            # If more time is left than the longest timeout, the clock was set back.
-            while ROUNDING_S < (left := self.deadline - self.now()) <= self.options.election_timeout_max + ROUNDING_S:
-                await self.sleep(left)
+            await self.wait_for_deadline()
             self.reset_election_timer()
             if self.state != LEADER:
                 await self.start_election()
-            elif self.options.check_quorum and len(self.heard | {self.node_id}) < self.quorum():
+            elif self.options.check_quorum and len(self.active_followers | {self.node_id}) < self.quorum():
                 self.step_down("no-quorum")
             else:
-                self.heard = set()
+                self.active_followers = set()
+
+    async def wait_for_deadline(self) -> None:
+        """Sleep until the election timer ends. Other tasks may reset it meanwhile."""
+        while True:
+            remaining = self.deadline - self.now()
+            # No timeout is longer than the maximum, so more time remains only if a fault has set the clock back.
+            clock_was_set_back = remaining > self.options.election_timeout_max + ROUNDING_ERROR_S
+            if remaining <= ROUNDING_ERROR_S or clock_was_set_back:
+                return
+            await self.sleep(remaining)
 
     def reset_election_timer(self) -> None:
         """Choose a new random timeout: after a heartbeat, a vote for another node, or the start of an election."""
@@ -216,22 +235,26 @@ class Voter(Role["VoterOptions"]):
 
     def hears_leader(self) -> bool:
         """Return whether this node leads, or heard a leader within the shortest election timeout."""
-        if self.state == LEADER or self.heard_leader_at is None:
-            return self.state == LEADER
+        if self.state == LEADER:
+            return True
+        if self.heard_leader_at is None:
+            return False
         return 0 <= self.now() - self.heard_leader_at < self.options.election_timeout_min
 
     # RequestVote (figure 2), and pre-votes before it (thesis, 9.6).
 
     async def start_election(self) -> None:
         """Start an election: at once, or after asking whether this node could win it."""
-        if self.state == CANDIDATE and self.is_opposed:
+        if self.state == CANDIDATE and self.was_refused:
             self.emit(VoteSplit(term=self.current_term))
         self.emit(ElectionStarted(term=self.current_term))
         if not self.options.pre_vote:
             await self.become_candidate()
             return
-        self.state, self.leader, self.votes = PRE_CANDIDATE, "", {self.node_id}
-        await self.tell_others(RequestPreVote(term=self.current_term + 1, last_log=self.last_log))
+        self.state = PRE_CANDIDATE
+        self.leader = None
+        self.votes = {self.node_id}
+        await self.broadcast(RequestPreVote(term=self.current_term + 1, last_log=self.last_log))
         await self.count_pre_votes()
 
     async def on_request_pre_vote(self, request: RequestPreVote) -> None:
@@ -254,11 +277,16 @@ class Voter(Role["VoterOptions"]):
 
     async def become_candidate(self) -> None:
         """Enter the next term, vote for this node, and ask the others. The own vote counts once it is on disk."""
-        self.state, self.leader, self.votes, self.is_opposed = CANDIDATE, "", set(), False
-        term = self.current_term = self.current_term + 1
+        self.state = CANDIDATE
+        self.leader = None
+        self.votes = set()
+        self.was_refused = False
+        self.current_term += 1
+        term = self.current_term  # A newer one may begin while we send and sync.
+
         self.emit(BecameCandidate(term=term), durable=True)
         self.vote_for(self.node_id)
-        await self.tell_others(RequestVote(term=term, last_log=self.last_log))
+        await self.broadcast(RequestVote(term=term, last_log=self.last_log))
         await self.sync_vote()
         await self.count_vote(term, self.node_id)
 
@@ -269,7 +297,7 @@ class Voter(Role["VoterOptions"]):
         self.enter_term(request.term)
         is_free = request.term == self.current_term and self.may_vote_for(request.src)
         if not is_free or not self.is_up_to_date(request.last_log):
-            await self.adopt_term(request.term)
+            await self.adopt_term(request.term)  # The refusal names the term, so the term must be on disk.
             await self.reply(request, Vote(term=self.current_term, granted=False))
             return
         self.vote_for(request.src)
@@ -303,7 +331,8 @@ class Voter(Role["VoterOptions"]):
         if vote.granted:
             await self.count_vote(vote.term, vote.src)
         else:
-            self.is_opposed = self.is_opposed or vote.term == self.current_term
+            if vote.term == self.current_term:
+                self.was_refused = True
             await self.adopt_term(vote.term)
 
     async def count_vote(self, term: int, voter: str) -> None:
@@ -316,7 +345,8 @@ class Voter(Role["VoterOptions"]):
             return  # A vote of an earlier election.
         self.votes.add(voter)
         if self.node_id in self.votes and len(self.votes) >= self.quorum():
-            self.state, self.leader = LEADER, self.node_id
+            self.state = LEADER
+            self.leader = self.node_id
             self.reset_election_timer()
             self.emit(BecameLeader(term=term, votes=sorted(self.votes)))
             self.become_leader()
@@ -324,7 +354,7 @@ class Voter(Role["VoterOptions"]):
 
     def become_leader(self) -> None:
         """Begin to lead the current term."""
-        self.heard = set()
+        self.active_followers = set()
         self.leadership = Leadership(self)
 
     def quorum(self) -> int:
@@ -348,10 +378,11 @@ class Voter(Role["VoterOptions"]):
     def step_down(self, why: str) -> None:
         """Become a follower. A leader refuses the clients that wait."""
         if self.state == LEADER:
-            self.reset_election_timer()  # A leader used it to count answers.
+            self.reset_election_timer()  # It timed check-quorum so far. A follower needs a whole timeout.
             self.emit(SteppedDown(term=self.current_term, why=why))
             self.spawn(self.leadership.refuse_all)
-        self.state, self.leader = FOLLOWER, ""
+        self.state = FOLLOWER
+        self.leader = None
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `stand` starts an election at once (thesis, 3.10)."""
@@ -362,14 +393,15 @@ class Voter(Role["VoterOptions"]):
 
     async def send_heartbeats(self, number: int) -> None:
         """Send a round of heartbeats."""
-        await self.tell_others(Heartbeat(term=self.current_term, round=number))
+        await self.broadcast(Heartbeat(term=self.current_term, round=number))
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Follow the leader of the current term. An old leader learns the newer term from the answer."""
         await self.adopt_term(heartbeat.term)
         if heartbeat.term == self.current_term:
             self.follow(heartbeat.src)
-        # Rounds of an earlier term do not count in this one.
+        # The answer carries this node's term. If the old leader leads that term by the time it arrives, it must not
+        # take the old round's number for one of its new rounds. Rounds begin at 1, so round 0 confirms nothing.
         number = heartbeat.round if heartbeat.term == self.current_term else 0
         await self.reply(heartbeat, HeartbeatAck(term=self.current_term, round=number))
 
@@ -377,7 +409,9 @@ class Voter(Role["VoterOptions"]):
         """Follow the leader of the current term, and start the timeout again."""
         if self.leader != leader:
             self.emit(LeaderSeen(term=self.current_term, leader=leader))
-        self.state, self.leader, self.heard_leader_at = FOLLOWER, leader, self.now()
+        self.state = FOLLOWER
+        self.leader = leader
+        self.heard_leader_at = self.now()
         self.reset_election_timer()
 
     async def on_heartbeat_ack(self, ack: HeartbeatAck) -> None:
@@ -385,14 +419,14 @@ class Voter(Role["VoterOptions"]):
         if ack.term > self.current_term:
             await self.adopt_term(ack.term)
         elif self.state == LEADER and ack.term == self.current_term:
-            self.heard.add(ack.src)
-            await self.leadership.count(ack)
+            self.active_followers.add(ack.src)
+            await self.leadership.count_ack(ack)
 
     async def on_who_leads(self, request: WhoLeads) -> None:
         """As the leader, answer after the next round of heartbeats. Else ask the leader."""
         assert self.state != LEADER or self.leader == self.node_id, "a leader follows only itself"
         if self.state == LEADER:
-            await self.leadership.ask(request)
+            await self.leadership.answer_when_confirmed(request)
         elif self.leader and not request.forwarded:
             try:
                 answer = await self.rpc(self.leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
@@ -406,11 +440,11 @@ class Voter(Role["VoterOptions"]):
     async def refuse(self, request: Message) -> None:
         """Refuse a client, and name the leader if one is known."""
         text = "no leader that a majority confirms"
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=self.leader or None))
+        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=self.leader))
 
-    async def tell_others(self, body: Message) -> None:
+    async def broadcast(self, body: Message) -> None:
         """Send a message to all other voters."""
-        for node in [node for node in self.voters if node != self.node_id]:
+        for node in self.peers:
             await self.send(node, body)
 
 
@@ -424,7 +458,7 @@ class Leadership:
     def __init__(self, voter: "Voter") -> None:
         self.voter = voter
         self.term = voter.current_term
-        self.rounds = Rounds(voter.node_id)
+        self.rounds = HeartbeatRounds(voter.node_id)
 
     @property
     def is_over(self) -> bool:
@@ -440,50 +474,50 @@ class Leadership:
     async def begin_round(self) -> None:
         """Send the next round of heartbeats."""
         await self.voter.send_heartbeats(self.rounds.begin())
-        await self.settle()
+        await self.answer_clients()
 
-    async def count(self, ack: HeartbeatAck) -> None:
+    async def count_ack(self, ack: HeartbeatAck) -> None:
         """Count a follower's answer to a round."""
-        self.rounds.answer(ack.src, ack.round)
-        await self.settle()
+        self.rounds.record_answer(ack.src, ack.round)
+        await self.answer_clients()
 
-    async def settle(self) -> None:
+    async def answer_clients(self) -> None:
         """Answer the clients whose round a majority has answered."""
         if self.is_over or not self.rounds.confirm(self.is_majority):
             return
-        for request in self.rounds.take_due():
+        for request in self.rounds.pop_confirmed_requests():
             await self.voter.reply(request, WhoLeadsOk(leader=self.voter.node_id, term=self.term))
-        if self.rounds.waiting and self.rounds.confirmed == self.rounds.last:
+        if self.rounds.waiting and self.rounds.is_idle:
             await self.begin_round()
 
     def is_majority(self, backers: set[str]) -> bool:
         """Return whether these voters are a majority, so that no other node can lead a newer term."""
         return len(backers) >= self.voter.quorum()
 
-    async def ask(self, request: Message) -> None:
+    async def answer_when_confirmed(self, request: Message) -> None:
         """Let a client wait for a round that begins after its question."""
-        if not self.rounds.ask(request):
+        if not self.rounds.add_waiter(request):
             await self.voter.refuse(request)
-        elif self.rounds.confirmed == self.rounds.last:  # Else the next round begins when this one is answered.
+        elif self.rounds.is_idle:  # Else the next round begins when this one is answered.
             await self.begin_round()
 
     async def refuse_all(self) -> None:
         """Refuse the clients that wait."""
-        for request in self.rounds.take_all():
+        for request in self.rounds.pop_all_requests():
             await self.voter.refuse(request)
 
 
 # Log replication (paper, 5.3 and 5.4).
 
 
-MAX_CHOSEN_COMMANDS = 1_000  # In one message. A restarted node commits its whole log at once.
+MAX_CHOSEN_COMMANDS = 1_000
+"""Commands per `Chosen` message. Without a bound, a restarted node would put its whole log into one."""
 
 
 class Replica(Voter):
     """A server with a log. On disk: the log, besides the term and the vote. Indexes begin at 1.
 
-    `synced`: the own log is on disk up to this index. `first_index`: a leader's first entry of its term. The paper's
-    lastApplied is the slot of the store (state_machine.py).
+    The paper's lastApplied is the slot of the store (state_machine.py).
     """
 
     options: "RaftLogOptions"
@@ -491,24 +525,35 @@ class Replica(Voter):
     async def start(self) -> None:
         """Restart with the log that was synced. How much of it is committed, only a leader can tell."""
         self.log: list[Entry] = list(self.store.scan("log/", Entry).values())
-        self.synced = len(self.log)
+        self.synced_index = len(self.log)  # The log is on disk up to here.
         self.commit_index = 0
-        self.first_index = 0
+        self.noop_index = 0  # A leader's first entry of its term.
         self.next_index: dict[str, int] = {}
         self.match_index: dict[str, int] = {}
-        self.reads: list[tuple[int, AskSlot]] = []
-        self.announced_leader = ""
+        self.reads: list[tuple[int, AskSlot]] = []  # Each with the round of heartbeats that it waits for.
+        self.announced_leader: str | None = None  # What `tell_store` sent last.
+        # Nodes that have a store but no voter. They get committed commands from the leader.
         self.learners = [node for node in self.placement["store"] if node not in self.placement["voter"]]
         await super().start()
-        self.last_log = self.end()
+        self.last_log = self.log_end()
 
-    def end(self) -> LogEnd:
+    def log_end(self) -> LogEnd:
         """Return the term and the index of the last entry."""
-        return (self.log[-1].term if self.log else 0), len(self.log)
+        return self.term_at(len(self.log)), len(self.log)
 
     def term_at(self, index: int) -> int:
         """Return the term of an entry; 0 before the first one and after the last one."""
         return self.log[index - 1].term if 0 < index <= len(self.log) else 0
+
+    def term_starts(self) -> list[tuple[int, int]]:
+        """Return the index and the term of the first entry of each term in the log."""
+        starts = []
+        previous_term = 0
+        for index, entry in enumerate(self.log, 1):
+            if entry.term != previous_term:
+                starts.append((index, entry.term))
+            previous_term = entry.term
+        return starts
 
     # The leader (figure 2, "Rules for Servers").
 
@@ -517,52 +562,52 @@ class Replica(Voter):
         super().become_leader()
         self.next_index = dict.fromkeys(self.voters, len(self.log) + 1)
         self.match_index = dict.fromkeys(self.voters, 0)
-        runs = [index for index in range(1, len(self.log) + 1) if self.term_at(index) != self.term_at(index - 1)]
-        terms = [(index, self.term_at(index)) for index in runs]
-        self.emit(LeadsWith(term=self.current_term, last=len(self.log), terms=terms))
+        self.emit(LeadsWith(term=self.current_term, last=len(self.log), terms=self.term_starts()))
         self.append(len(self.log) + 1, Entry(self.current_term, NOOP))
-        self.first_index = len(self.log)
+        self.noop_index = len(self.log)
         self.reads = []
         self.spawn(self.replicate)
 
     async def on_submit(self, submit: Submit) -> None:
         """Append a client's command, unless it is in the log and not committed yet, and replicate it."""
-        if self.state == LEADER and not self.is_under_way(submit.command):
+        if self.state == LEADER and not self.is_pending(submit.command):
             self.append(len(self.log) + 1, Entry(self.current_term, submit.command))
             await self.replicate()
 
-    def is_under_way(self, command: Command) -> bool:
+    def is_pending(self, command: Command) -> bool:
         """Return whether an entry that is not committed yet has this command: then it came twice."""
         return any(entry.command == command for entry in self.log[self.commit_index :])
 
     async def on_ask_slot(self, ask: AskSlot) -> None:
         """Let a read wait for the next round of heartbeats. It confirms all reads that came before it (thesis, 6.4)."""
         if self.state == LEADER:
-            self.reads.append((self.leadership.rounds.last + 1, ask))
+            self.reads.append((self.leadership.rounds.current + 1, ask))
 
     async def answer_reads(self) -> None:
         """Tell stores which index their reads must wait for, once a majority has answered the round.
 
-        A new leader has all committed entries, but it knows that they are committed only when its no-op is. So no index
-        is before the no-op (6.4, step 1).
+        A new leader has all committed entries, but its `commit_index` may be behind until its no-op is committed. A
+        read that waited only for `commit_index` could then miss a finished write. So a read always waits at least for
+        the no-op (6.4, step 1).
         """
-        confirmed, index = self.leadership.rounds.confirmed, max(self.commit_index, self.first_index)
-        due = [ask for number, ask in self.reads if number <= confirmed]
-        self.reads = self.reads[len(due) :]  # Ordered by round.
-        for ask in due:
-            await self.reply(ask, SlotIs(client=ask.client, number=ask.number, slot=index))
+        read_index = max(self.commit_index, self.noop_index)
+        confirmed_reads = [ask for number, ask in self.reads if number <= self.leadership.rounds.confirmed]
+        del self.reads[: len(confirmed_reads)]  # They are ordered by round.
+        for ask in confirmed_reads:
+            await self.reply(ask, SlotIs(client=ask.client, number=ask.number, slot=read_index))
 
     async def replicate(self) -> None:
         """Send new entries to all followers, then count the own disk."""
         if self.state != LEADER:
             return
-        term, end = self.current_term, len(self.log)
-        for node in self.voters:
-            if node != self.node_id and self.next_index[node] <= len(self.log):
+        term = self.current_term
+        last_index = len(self.log)  # Read before the sync: later entries may not be part of it.
+        for node in self.peers:
+            if self.next_index[node] <= len(self.log):
                 await self.send_entries(node, term)
         await self.sync_entries()
         if self.state == LEADER and self.current_term == term:
-            self.synced = max(self.synced, end)
+            self.synced_index = max(self.synced_index, last_index)
             await self.advance_commit_index()
 
     async def send_heartbeats(self, number: int) -> None:  # noqa: ARG002 (`send_entries` knows the round)
@@ -570,9 +615,8 @@ class Replica(Voter):
         term = self.current_term
         leading = LeaderIs(leader=self.node_id, last=self.commit_index)
         await self.answer_reads()  # A leader without followers has nobody else to answer a round.
-        for node in self.voters:
-            if node != self.node_id:
-                await self.send_entries(node, term)
+        for node in self.peers:
+            await self.send_entries(node, term)
         await self.tell_store()
         for node in self.learners:
             await self.send(node, leading)
@@ -586,7 +630,7 @@ class Replica(Voter):
         self.next_index[node] += len(entries)
         body = AppendEntries(
             term=term,
-            round=self.leadership.rounds.last,
+            round=self.leadership.rounds.current,
             prev_log=(self.term_at(prev_log_index), prev_log_index),
             entries=entries,
             leader_commit=self.commit_index,
@@ -607,18 +651,22 @@ class Replica(Voter):
             if appended.index > self.commit_index:
                 await self.advance_commit_index()
         elif appended.index < self.match_index[node]:
-            return  # An old refusal, or a disk that lost entries. To answer the latter at once would never end.
+            # The follower denies entries that it has confirmed. Either this refusal is old, or its disk lost them. In
+            # the second case it would refuse the next message too, so sending one at once would loop without a pause.
+            return
         else:
+            # Continue after the index that the follower names, but never move forward because of a refusal.
             self.next_index[node] = min(self.next_index[node] - 1, appended.index) + 1
         if self.state == LEADER and self.next_index[node] <= len(self.log):
             await self.send_entries(node, self.current_term)
 
     async def advance_commit_index(self) -> None:
-        """Commit what a majority has on disk (figure 2: "If there exists an N such that N > commitIndex...")."""
-        have = sorted(
-            (self.synced, *(self.match_index[node] for node in self.voters if node != self.node_id)), reverse=True
-        )
-        index = have[self.quorum() - 1]
+        """Commit what a majority has on disk (figure 2: "If there exists an N such that N > commitIndex...").
+
+        If five nodes have the log up to 9, 7, 7, 4 and 2, the third highest index, 7, is on a majority.
+        """
+        durable_indexes = [self.synced_index] + [self.match_index[node] for node in self.peers]
+        index = sorted(durable_indexes, reverse=True)[self.quorum() - 1]
         if index > self.commit_index and self.may_commit(index):
             await self.commit(index)
 
@@ -629,7 +677,7 @@ class Replica(Voter):
         leader commits an entry of its own term, and with it all entries before. The no-op in `become_leader` makes sure
         that there is one.
         """
-        return bool(self.term_at(index) == self.current_term)
+        return self.term_at(index) == self.current_term
 
     # AppendEntries (figure 2, "Receiver implementation").
 
@@ -638,7 +686,8 @@ class Replica(Voter):
         self.enter_term(append.term)
         prev_log_term, prev_log_index = append.prev_log
         if append.term < self.current_term:  # Step 1.
-            await self.reject(append, round_=0)  # Rounds of an earlier term do not count in this one.
+            # Round 0 confirms nothing: a round of an earlier term must not count in this one (see `on_heartbeat`).
+            await self.reject(append, round_=0)
             return
         self.follow(append.src)
         if not self.has_entry(prev_log_index, prev_log_term):  # Step 2.
@@ -647,12 +696,17 @@ class Replica(Voter):
         self.replace_conflicts(prev_log_index, append.entries)  # Steps 3 and 4.
         await self.sync_entries()
         last_new_index = prev_log_index + len(append.entries)
-        await self.commit(min(append.leader_commit, last_new_index))  # Step 5.
+        # Step 5. Entries after `last_new_index` were not compared with the leader's, and may be from an old term.
+        await self.commit(min(append.leader_commit, last_new_index))
         await self.tell_store()
         await self.reply(append, Appended(term=append.term, round=append.round, success=True, index=last_new_index))
 
     async def reject(self, append: AppendEntries, round_: int) -> None:
-        """Reply false, with the last index at which the logs may agree. The term is on disk before the answer."""
+        """Reply false, with the last index at which the logs may agree. The term is on disk before the answer.
+
+        The entry at `prev_log_index` is missing or different, so the logs agree at most up to the one before it. If
+        this log is shorter than that, naming its end lets the leader skip the whole gap at once.
+        """
         _, prev_log_index = append.prev_log
         index = min(len(self.log), prev_log_index - 1)
         rejection = Appended(term=self.current_term, round=round_, success=False, index=index)
@@ -672,17 +726,17 @@ class Replica(Voter):
         for index, entry in enumerate(entries, prev_log_index + 1):
             if self.term_at(index) != entry.term:
                 for stale in range(index, len(self.log) + 1):
-                    self.store.delete(key_of(stale))
+                    self.store.delete(log_key(stale))
                 del self.log[index - 1 :]
-                self.synced = min(self.synced, index - 1)
+                self.synced_index = min(self.synced_index, index - 1)
                 self.append(index, entry)
 
     def append(self, index: int, entry: Entry) -> None:
         """Append an entry. It is on disk with the next sync."""
         before = self.term_at(index - 1)
         self.log.append(entry)
-        self.last_log = self.end()
-        self.store.put(key_of(index), entry)
+        self.last_log = self.log_end()
+        self.store.put(log_key(index), entry)
         self.emit(EntryAppended(index=index, term=entry.term, before=before, command=entry.command), durable=True)
 
     async def sync_entries(self) -> None:
@@ -701,8 +755,10 @@ class Replica(Voter):
         commands = [(slot, self.log[slot - 1].command) for slot in newly_committed]
         for first in range(0, len(commands), MAX_CHOSEN_COMMANDS):
             chosen = Chosen(commands=commands[first : first + MAX_CHOSEN_COMMANDS])
-            own = [self.node_id] if self.node_id in self.placement["store"] else []
-            for node in own + (self.learners if self.state == LEADER else []):
+            stores = [self.node_id] if self.node_id in self.placement["store"] else []
+            if self.state == LEADER:
+                stores += self.learners
+            for node in stores:
                 await self.send(node, chosen)
 
     # The store on this node.
@@ -716,10 +772,10 @@ class Replica(Voter):
         """Tell the store on this node who leads: it sends commands there."""
         if self.announced_leader != self.leader and self.node_id in self.placement["store"]:
             self.announced_leader = self.leader
-            await self.send(self.node_id, LeaderIs(leader=self.leader, last=0))
+            await self.send(self.node_id, LeaderIs(leader=self.leader or "", last=0))
 
 
-def key_of(index: int) -> str:
+def log_key(index: int) -> str:
     """Return the key of an entry in the store, which keeps the order of indexes."""
     return f"log/{index:012}"
 
@@ -727,7 +783,7 @@ def key_of(index: int) -> str:
 class ReplicatedStore(ReadIndexStore):
     """The store above this log, which has the commands on disk already, and has reported them as committed."""
 
-    def keep(self, slot: int, command: Command) -> None:
+    def save_chosen(self, slot: int, command: Command) -> None:
         """Do nothing: after a restart, the voter on this node commits its log again from the first entry on."""
 
     async def apply_chosen(self) -> None:
@@ -757,7 +813,7 @@ class VoterOptions(Options, frozen=True):
     """How long a node waits for the answer to a request that it forwards."""
 
     def log_end(self, voter: str) -> LogEnd:  # noqa: ARG002 (it is the same for all)
-        """Return the end of a voter's log before it has one."""
+        """Return the end of the log that a voter starts with: an empty one. `RaftOptions` overrides this."""
         return 0, 0
 
 
@@ -769,15 +825,15 @@ class RaftOptions(VoterOptions, frozen=True):
 
     def log_end(self, voter: str) -> LogEnd:
         """Return the end of a voter's log: one entry less for nodes in `behind`."""
-        return 0, 0 if voter in self.behind else 1
+        return (0, 0) if voter in self.behind else (0, 1)
 
 
 RAFT_ELECTION = Pattern(
     name="raft-election",
     summary="Raft's leader election without a log, with pre-vote and check-quorum",
     roles={"voter": Voter, "executor": Executor, "resource": Resource},
-    apart="resource",
-    beside={"executor": "voter"},
+    dedicated_role="resource",
+    colocated_with={"executor": "voter"},
     workloads=("leadership", "fenced-work"),
     checks=(
         "election-safety",

@@ -14,6 +14,9 @@ crashed candidate would travel for ever. Every leader has a new term, which is o
 announcement is repeated as a heartbeat, and a leader serves only while a majority of all members passes it on. An
 isolated leader may not know yet that another one leads. So it answers a client only after a new circuit. This is the
 price of a ring: N message delays in a row for each answer.
+
+A *round* is one election, a *term* is the time of one leader, and a *circuit* is one trip of its announcement round the
+ring. A member *leads* once its token is back, and *serves* clients once a majority has passed on an announcement.
 """
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
@@ -24,9 +27,9 @@ from chaosctl.patterns.leadership import (
     BecameLeader,
     ElectionStarted,
     Executor,
+    HeartbeatRounds,
     LeaderSeen,
     Resource,
-    Rounds,
     SteppedDown,
     WhoLeads,
     WhoLeadsOk,
@@ -72,28 +75,31 @@ class RingMember(Role["RingOptions"]):
         """Restart with the term that was synced, and call an election soon."""
         self.term = self.store.get("term", int, 0)
         self.members = self.placement["ring-member"]
-        self.leader, self.serving = "", False
-        self.rounds = Rounds(self.node_id)
-        self.round = 0
-        self.forwarded: set[str] = set()  # The candidates that were passed on in this round.
-        self.skipped: set[str] = set()
+        self.leader: str | None = None
+        self.is_serving = False
+        self.circuits = HeartbeatRounds(self.node_id)
+        self.round = 0  # Of elections. The leader's circuits are counted in `circuits`.
+        self.forwarded_candidates: set[str] = set()  # The candidates that were passed on in this round.
+        self.skipped: set[str] = set()  # Members that did not acknowledge a message.
+        # A timeout for whatever this member waits for: the leader's announcement, the end of an election or, as the
+        # leader, a majority. A new `Suspicion` starts it again.
         self.suspicion = Suspicion(self)
-        self.suspicion.detector.fresh_until = self.now()  # No leader is known.
+        self.suspicion.detector.fresh_until = self.now()  # No leader is known, so the first timeout ends at once.
         self.spawn(self.watch)
-        self.spawn(self.find_returned)
+        self.spawn(self.ping_skipped)
 
     async def watch(self) -> None:
-        """Once per heartbeat: send the announcement as the leader, and check whether the other side is silent."""
+        """Once per heartbeat: send the announcement as the leader, and react if `suspicion` has timed out."""
         while True:
             await self.sleep(self.options.heartbeat)
             if self.leader == self.node_id:
                 self.spawn(self.begin_circuit)
-            if self.suspicion.is_raised():
-                await self.suspect()
+            if self.suspicion.is_suspected():
+                await self.handle_silence()
 
-    async def suspect(self) -> None:
+    async def handle_silence(self) -> None:
         """Begin an election, because the leader or the last election is silent. A leader stops serving."""
-        self.leader = ""
+        self.leader = None
         await self.stop_serving("no-majority")
         await self.start_election()
 
@@ -101,32 +107,32 @@ class RingMember(Role["RingOptions"]):
 
     def successors(self) -> list[str]:
         """Return the next members on the ring, without skipped ones, and this member itself at the end."""
-        place = self.members.index(self.node_id)
-        following = [*self.members[place + 1 :], *self.members[:place]]
+        index = self.members.index(self.node_id)
+        following = [*self.members[index + 1 :], *self.members[:index]]
         return [node for node in following if node not in self.skipped] + [self.node_id]
 
     async def pass_on(self, message: Token | Elected) -> None:
         """Send a message to the first successor that acknowledges it."""
         for node in self.successors():
             if node == self.node_id:
-                await self.take_back(message)
+                await self.receive_from_self(message)
                 return
             try:
-                passed = await self.rpc(node, message, self.options.hop_timeout, Passed)
+                ack = await self.rpc(node, message, self.options.hop_timeout, Passed)
             except RpcError:
                 self.skipped.add(node)
                 continue
-            await self.adopt_term(passed.term)
+            await self.adopt_term(ack.term)
             return
 
-    async def take_back(self, message: Token | Elected) -> None:
+    async def receive_from_self(self, message: Token | Elected) -> None:
         """Process a message that comes back at once, because all others are skipped."""
         if isinstance(message, Token):
-            await self.compare(message)
+            await self.process_token(message)
         else:
             await self.end_circuit(message)
 
-    async def find_returned(self) -> None:
+    async def ping_skipped(self) -> None:
         """Ask skipped members whether they are running again."""
         while True:
             await self.sleep(self.options.heartbeat)
@@ -134,6 +140,7 @@ class RingMember(Role["RingOptions"]):
                 await self.send(node, Ping())
 
     async def on_ping(self, ping: Ping) -> None:
+        """Show a member that skips this one that it is running."""
         await self.reply(ping, Pong())
 
     async def on_pong(self, pong: Pong) -> None:
@@ -144,23 +151,26 @@ class RingMember(Role["RingOptions"]):
 
     async def start_election(self) -> None:
         """Begin a new round of elections, with this member as the candidate."""
-        self.enter_round(max(self.round, self.term // len(self.members)) + 1)
-        self.forwarded.add(self.node_id)
+        # A restart forgets the round, but the term on disk was computed from one (see `become_leader`). The new round
+        # must be higher than that one, or its winner could get a term that is not new.
+        round_of_term = self.term // len(self.members)
+        self.enter_round(max(self.round, round_of_term) + 1)
+        self.forwarded_candidates.add(self.node_id)
         self.emit(ElectionStarted(term=self.term))
         await self.pass_on(Token(round=self.round, candidate=self.node_id))
 
     def enter_round(self, round_: int) -> None:
         """Enter a newer round, in which no candidate was passed on yet."""
         self.round = round_
-        self.forwarded = set()
+        self.forwarded_candidates = set()
         self.suspicion = Suspicion(self)
 
     async def on_token(self, token: Token) -> None:
         """Acknowledge the token, then process it."""
         await self.reply(token, Passed(term=self.term))
-        await self.compare(token)
+        await self.process_token(token)
 
-    async def compare(self, token: Token) -> None:
+    async def process_token(self, token: Token) -> None:
         """Pass on the higher one of the candidate and this member. Win if the own token comes back."""
         if token.round > self.round:
             self.enter_round(token.round)
@@ -170,19 +180,25 @@ class RingMember(Role["RingOptions"]):
             await self.become_leader(token.round)
             return
         highest = max(token.candidate, self.node_id, key=rank)
-        if highest not in self.forwarded:  # Else its candidate has crashed, and would have stopped it.
-            self.forwarded.add(highest)
+        # Pass each candidate on once per round. Only a candidate stops its own token, so the token of one that has
+        # crashed would otherwise travel for ever.
+        if highest not in self.forwarded_candidates:
+            self.forwarded_candidates.add(highest)
             await self.pass_on(Token(round=token.round, candidate=highest))
 
     async def become_leader(self, round_: int) -> None:
-        """Lead a new term, and announce this once the term is on disk."""
-        term = round_ * len(self.members) + self.members.index(self.node_id)  # No two members use the same term.
+        """Lead a new term, and announce this once the term is on disk.
+
+        The term encodes the round and the member, so no two members use the same term. With five members, the third one
+        gets the term 4 * 5 + 2 = 22 for winning round 4.
+        """
+        term = round_ * len(self.members) + self.members.index(self.node_id)
         if term <= self.term:
             return  # The token came twice, or is older than the present leader.
         await self.adopt_term(term)
-        if self.term == term:
+        if self.term == term:  # Else a newer term began during the sync.
             self.leader = self.node_id
-            self.rounds = Rounds(self.node_id)
+            self.circuits = HeartbeatRounds(self.node_id)
             self.suspicion = Suspicion(self)
             self.emit(LeaderSeen(term=term, leader=self.node_id))
             await self.begin_circuit()
@@ -192,7 +208,7 @@ class RingMember(Role["RingOptions"]):
         if term > self.term:
             self.term = term
             self.store.put("term", term)
-            self.leader = ""  # Before any await: no announcement of this member may have the new term.
+            self.leader = None  # Before any await: no announcement of this member may have the new term.
             await self.stop_serving("newer-term")
         await self.store.sync("term")  # After a crash, this member must not obey an older leader.
 
@@ -203,11 +219,15 @@ class RingMember(Role["RingOptions"]):
         if self.leader != self.node_id:
             return
         assert self.members[self.term % len(self.members)] == self.node_id, "no two members lead the same term"
-        number = self.rounds.begin()
+        number = self.circuits.begin()
         await self.pass_on(Elected(term=self.term, leader=self.node_id, circuit=number, passed=[self.node_id]))
 
     async def on_elected(self, elected: Elected) -> None:
-        """Obey the leader, and pass its announcement on. An old leader learns the newer term from the answer."""
+        """Obey the leader, and pass its announcement on. An old leader learns the newer term from the answer.
+
+        A member passes each announcement on only once. If the leader has crashed or is skipped, the announcement ends
+        at the first member that finds itself in `passed`.
+        """
         await self.adopt_term(elected.term)
         await self.reply(elected, Passed(term=self.term))
         if elected.term != self.term:
@@ -220,58 +240,64 @@ class RingMember(Role["RingOptions"]):
             self.leader = elected.leader
             self.suspicion.hear(elected.leader)
             passed = [*elected.passed, self.node_id]
-            named = Elected(term=elected.term, leader=elected.leader, circuit=elected.circuit, passed=passed)
-            await self.pass_on(named)
+            announcement = Elected(term=elected.term, leader=elected.leader, circuit=elected.circuit, passed=passed)
+            await self.pass_on(announcement)
 
     async def end_circuit(self, elected: Elected) -> None:
         """Serve if a majority has passed the announcement on, and answer the clients that waited for it."""
         if self.leader != self.node_id or elected.term != self.term:
             return
         for member in elected.passed:
-            self.rounds.answer(member, elected.circuit)
-        if not self.rounds.confirm(self.is_enough):
+            self.circuits.record_answer(member, elected.circuit)
+        if not self.circuits.confirm(self.is_quorum):
             return
-        self.suspicion.hear("")  # The suspicion of a leader is about the majority, not about one node.
-        if not self.serving:
-            self.serving = True
+        self.suspicion.hear(None)  # The suspicion of a leader is about the majority, not about one node.
+        if not self.is_serving:
+            self.is_serving = True
             self.emit(BecameLeader(term=self.term))
-        for request in self.rounds.take_due():
+        for request in self.circuits.pop_confirmed_requests():
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=elected.term))
-        if self.rounds.waiting and self.rounds.confirmed == self.rounds.last:
+        if self.circuits.waiting and self.circuits.is_idle:
             self.spawn(self.begin_circuit)
 
-    def is_enough(self, members: set[str]) -> bool:
+    def is_quorum(self, members: set[str]) -> bool:
         """Return whether these members are enough to serve: a majority of all, also of skipped ones."""
         return len(members) >= majority(len(self.members))
 
     async def stop_serving(self, why: str) -> None:
         """Stop serving, and refuse the clients that wait."""
-        if self.serving:
-            self.serving = False
+        if self.is_serving:
+            self.is_serving = False
             self.emit(SteppedDown(term=self.term, why=why))
-        for request in self.rounds.take_all():
+        for request in self.circuits.pop_all_requests():
             await self.refuse(request)
+
+    # Clients.
 
     async def on_who_leads(self, request: WhoLeads) -> None:
         """As the leader, answer after the next circuit. Else ask the leader."""
-        if self.serving and self.rounds.ask(request):
-            if self.rounds.confirmed == self.rounds.last:  # Else the next circuit begins when this one is back.
+        if self.is_serving and self.circuits.add_waiter(request):
+            if self.circuits.is_idle:  # Else the next circuit begins when this one is back.
                 await self.begin_circuit()
-        elif self.leader not in ("", self.node_id) and not request.forwarded:
-            try:
-                answer = await self.rpc(self.leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
-            except RpcError:
-                await self.refuse(request)
-            else:
-                await self.reply(request, answer)
+        elif self.leader is not None and self.leader != self.node_id and not request.forwarded:
+            await self.forward(request, self.leader)
         else:
             await self.refuse(request)
 
+    async def forward(self, request: WhoLeads, leader: str) -> None:
+        """Give a client the leader's answer, or refuse it if there is none."""
+        try:
+            answer = await self.rpc(leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
+        except RpcError:
+            await self.refuse(request)
+        else:
+            await self.reply(request, answer)
+
     async def refuse(self, request: Message) -> None:
         """Refuse a client, and name the leader if one is known."""
-        hint = self.leader if self.leader != self.node_id else ""
+        hint = self.leader if self.leader != self.node_id else None
         text = "no leader that a majority obeys"
-        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint or None))
+        await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint))
 
 
 def rank(name: str) -> tuple[int, str]:
@@ -297,8 +323,8 @@ RING = Pattern(
     name="ring",
     summary="Ring election: a token collects candidates, and the highest one leads",
     roles={"ring-member": RingMember, "executor": Executor, "resource": Resource},
-    apart="resource",
-    beside={"executor": "ring-member"},
+    dedicated_role="resource",
+    colocated_with={"executor": "ring-member"},
     workloads=("leadership", "fenced-work"),
     checks=(
         "election-safety",

@@ -10,10 +10,11 @@ class CountsVisible(RingMember):
 
     violates = "one-effective-leader"
 
-    def is_enough(self, members: set[str]) -> bool:
+    def is_quorum(self, members: set[str]) -> bool:
         """Return whether these are a majority of the members that took part in a recent circuit."""
-        in_sight = self.rounds.backers(self.rounds.last - round(self.options.suspect / self.options.heartbeat))
-        return 2 * len(members) > len(in_sight)
+        recent_circuits = round(self.options.suspect / self.options.heartbeat)
+        reachable = self.circuits.backers(self.circuits.current - recent_circuits)
+        return 2 * len(members) > len(reachable)
 
 
 class BelievesItself(RingMember):
@@ -23,7 +24,7 @@ class BelievesItself(RingMember):
 
     async def on_who_leads(self, request: WhoLeads) -> None:
         """Answer at once."""
-        if self.serving:
+        if self.is_serving:
             await self.reply(request, WhoLeadsOk(leader=self.node_id, term=self.term))
         else:
             await super().on_who_leads(request)

@@ -10,37 +10,37 @@ comes twice has one effect; or backward, if a step has failed before. Each parti
 that says whether its step was executed, refused or compensated. So a compensation without its step has no effect, and a
 step that comes after its compensation is refused.
 
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`.
+
 H. Garcia-Molina, K. Salem, "Sagas" (1987), sections 2, 4 and 5, called "the paper" here. Messages may be lost, late,
 doubled or out of order, and a node comes back from a crash with what it synced. In the end, all steps of a saga are
 executed, or none has an effect.
 """
 
-from contextlib import suppress
-from functools import partial
+from enum import StrEnum
 
 import msgspec
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
-from chaosctl.node.requests import is_new
+from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns import accounts
 from chaosctl.patterns.accounts import (
-    ABORT,
-    COMMIT,
     Absorbed,
     AcceptedTransfer,
+    AccountOptions,
     Audit,
     AuditOk,
     Began,
-    BranchCommitted,
+    Cause,
     Decided,
     Effects,
     EmptyRollback,
     Ended,
-    Holdings,
     Order,
-    Prepared,
+    Outcome,
     Transfer,
     cause_of,
 )
@@ -81,6 +81,11 @@ class Saga(msgspec.Struct):
     steps: list[Step]
     undo: int = 0
 
+    @property
+    def participants(self) -> list[str]:
+        """The nodes of the steps, in order."""
+        return [step.participant for step in self.steps]
+
 
 class Orchestrator(Role["SagaOptions"]):
     """Leads each saga to its end. On disk: every saga, from before its first step until its end."""
@@ -88,12 +93,19 @@ class Orchestrator(Role["SagaOptions"]):
     async def start(self) -> None:
         """Continue every saga on disk."""
         for key, saga in self.store.scan("log/", Saga).items():
-            self.spawn(partial(self.resume, key.removeprefix("log/"), saga))
+            self.spawn(self.resume, key.removeprefix("log/"), saga)
 
     async def resume(self, gid: str, saga: Saga) -> None:
-        """Continue a saga after a crash. Its first steps may have been executed already."""
-        if saga.undo or await self.execute_steps(gid, saga, gives_up=False) is not None:
-            await self.compensate_steps(gid, saga)
+        """Continue a saga after a crash: forward if no step has failed, else backward.
+
+        The log does not say how far the saga had come, so all steps are sent again. None of them may be given up.
+        Giving up step 1 would compensate only step 1, although step 2 may have been executed before the crash.
+        """
+        if not saga.undo:
+            error = await self.execute_steps(gid, saga, may_give_up=False)
+            if error is None:
+                return
+        await self.compensate_steps(gid, saga)
 
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts."""
@@ -106,25 +118,27 @@ class Orchestrator(Role["SagaOptions"]):
     async def carry_out(self, request: Transfer | Order) -> None:
         """Save the saga, execute it, and tell the client the outcome."""
         legs = accounts.legs_of(request, self.options)
-        if not is_new(self.store, request):
-            return
+        if not claim_request(self.store, request):
+            return  # The network doubled the request.
         gid = accounts.gid_of(request)
         saga = self.plan(legs)
         self.store.put(f"log/{gid}", saga)
-        self.emit(Began(gid=gid, participants=[step.participant for step in saga.steps]))
+        self.emit(Began(gid=gid, participants=saga.participants))
         await self.store.sync("begin")  # Before any step: a crash must not forget who has executed one.
-        if (error := await self.execute_steps(gid, saga, gives_up=True)) is not None:
-            await self.reply(request, Error(code=accounts.code_of(cause_of(error)), text=error.text))
-            await self.compensate_steps(gid, saga)
+
+        error = await self.execute_steps(gid, saga, may_give_up=True)
+        if error is None:
+            await self.reply(request, accounts.success_reply(request))
         else:
-            await self.reply(request, accounts.done(request))
+            await self.reply(request, Error(code=accounts.error_code_of(cause_of(error)), text=error.text))
+            await self.compensate_steps(gid, saga)
 
     def plan(self, legs: Effects) -> Saga:
         """Return the steps in their order. The money is taken first, and given last."""
-        steps = accounts.by_holder(legs, self.placement["resource-manager"])
+        steps = accounts.group_by_holder(legs, self.placement["resource-manager"])
         return Saga([Step(participant, effects) for participant, effects in steps.items()])
 
-    async def execute_steps(self, gid: str, saga: Saga, *, gives_up: bool) -> RpcError | None:
+    async def execute_steps(self, gid: str, saga: Saga, *, may_give_up: bool) -> RpcError | None:
         """Execute the steps in order. If one fails, decide to compensate, and return its error.
 
         A step without an answer may be given up, except the last one. Other clients may have spent what the last step
@@ -132,60 +146,72 @@ class Orchestrator(Role["SagaOptions"]):
         """
         assert not saga.undo, "a saga that compensates executes no more steps"
         for number, step in enumerate(saga.steps, 1):
-            error = await self.execute(gid, step, gives_up=gives_up and number < len(saga.steps))
+            error = await self.execute(gid, step, may_give_up=may_give_up and number < len(saga.steps))
             if error is not None:
                 await self.decide_to_compensate(gid, saga, number, cause_of(error))
                 return error
+
         self.store.delete(f"log/{gid}")
-        self.emit(Decided(gid=gid, decision=COMMIT, participants=[s.participant for s in saga.steps]), durable=True)
+        self.emit(Decided(gid=gid, decision=Outcome.COMMIT, participants=saga.participants), durable=True)
         legs = {account: change for step in saga.steps for account, change in step.effects.items()}
         self.emit(AcceptedTransfer(gid=gid, legs=legs), durable=True)
         await self.store.sync("end")
         return None
 
-    async def execute(self, gid: str, step: Step, *, gives_up: bool) -> RpcError | None:
-        """Ask a participant to execute its step. Return None, or the error if it did not."""
-        tries, code = 0, int(ErrorCode.TIMEOUT)
-        while not gives_up or tries < self.options.tries:
+    async def execute(self, gid: str, step: Step, *, may_give_up: bool) -> RpcError | None:
+        """Ask a participant to execute its step. Return None, or the error if it did not.
+
+        A refusal (ABORT) is final. After any other error, the step is sent again: up to `tries` times in all if
+        `may_give_up`, else without a limit.
+        """
+        tries = 0
+        last_error_code: int = ErrorCode.TIMEOUT
+        while not may_give_up or tries < self.options.tries:
             tries += 1
             try:
                 await self.rpc(step.participant, Execute(gid=gid, effects=step.effects), self.options.retry, Done)
             except RpcError as error:
                 if error.code == ErrorCode.ABORT:
                     return error
-                code = error.code
+                last_error_code = error.code
                 await self.sleep(self.options.retry)
             else:
                 return None
-        return RpcError(code, f"{step.participant} did not answer {tries} times")
+        return RpcError(last_error_code, f"{step.participant} did not answer {tries} times")
 
-    async def decide_to_compensate(self, gid: str, saga: Saga, failed: int, cause: str) -> None:
+    async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
         """Decide to compensate, also the failed step, which may have been executed. This is on disk first."""
-        saga.undo = failed
+        saga.undo = failed_step
         self.store.put(f"log/{gid}", saga)
-        self.emit(Decided(gid=gid, decision=ABORT, participants=[], cause=cause), durable=True)
+        self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=[], cause=cause), durable=True)
         await self.store.sync("decision")
 
     async def compensate_steps(self, gid: str, saga: Saga) -> None:
         """Compensate in reverse order, and repeat each compensation until it is answered."""
         for step in reversed(saga.steps[: saga.undo]):
-            while not await self.is_compensated(gid, step):
+            while not await self.try_to_compensate(gid, step):
                 await self.sleep(self.options.retry)
         self.store.delete(f"log/{gid}")  # Needs no sync: after a crash, the compensations are repeated.
         self.emit(Ended(gid=gid))
 
-    async def is_compensated(self, gid: str, step: Step) -> bool:
-        """Ask a participant to undo its step, and return whether it has."""
-        with suppress(RpcError):
+    async def try_to_compensate(self, gid: str, step: Step) -> bool:
+        """Ask a participant once to undo its step, and return whether it confirmed this."""
+        try:
             await self.rpc(step.participant, Compensate(gid=gid), self.options.retry, Done)
-            return True
-        return False
+        except RpcError:
+            return False
+        return True
 
 
 # The participant.
 
 
-EXECUTED, REFUSED, COMPENSATED = "executed", "refused", "compensated"
+class Fence(StrEnum):
+    """What has become of a saga's step at its participant."""
+
+    EXECUTED = "executed"
+    REFUSED = "refused"
+    COMPENSATED = "compensated"
 
 
 class ResourceManager(Role["SagaOptions"]):
@@ -196,8 +222,7 @@ class ResourceManager(Role["SagaOptions"]):
 
     async def start(self) -> None:
         """Open the accounts at the first start."""
-        mine = accounts.held_by(self.node_id, self.options, self.placement["resource-manager"])
-        await accounts.open_accounts(self.database, mine)
+        await accounts.open_accounts(self)
 
     async def on_execute(self, request: Execute) -> None:
         """Execute a step once. If it is refused, this is final, and saved too."""
@@ -210,78 +235,89 @@ class ResourceManager(Role["SagaOptions"]):
         await self.reply(request, Done())
 
     async def carry_out(self, request: Execute) -> None:
-        """Change the accounts and set the fence, in one local transaction."""
+        """Change the accounts and set the fence, in one local transaction.
+
+        The fence says what happened to this step before:
+
+            none          execute it
+            EXECUTED      a duplicate: succeed, and change nothing
+            REFUSED       a duplicate: refuse it again
+            COMPENSATED   it comes after its compensation: refuse it, because nobody would undo it
+        """
         async with self.database.transaction("step") as transaction:
-            fence = await self.fence(transaction, request.gid)
-            if fence in (EXECUTED, REFUSED):
+            fence = await self.lock_fence(transaction, request.gid)
+            if fence in (Fence.EXECUTED, Fence.REFUSED):
                 self.emit(Absorbed(gid=request.gid))
-            if fence == REFUSED or self.is_suspended(fence):
+            if fence == Fence.REFUSED or self.is_suspended(fence):
                 raise RpcError(ErrorCode.ABORT, f"{request.gid} was {fence} before")
-            if fence == EXECUTED:
+            if fence == Fence.EXECUTED:
                 return
+
             for account, amount in sorted(request.effects.items()):  # The same order for all: no deadlock.
-                balance = await accounts.change(transaction, account, amount)
+                balance = await accounts.add_to_balance(transaction, account, amount)
                 if amount > 0 and 0 < self.options.limit < balance:
                     raise RpcError(ErrorCode.ABORT, f"{account} may not hold {balance}")
             await transaction.put(f"effects/{request.gid}", request.effects)
-            await transaction.put(f"fence/{request.gid}", EXECUTED)
-            self.record_effects(request.gid, request.effects)
+            await transaction.put(f"fence/{request.gid}", Fence.EXECUTED)
+            accounts.record_effects(self, request.gid, request.effects)
 
-    def is_suspended(self, fence: str) -> bool:
-        """Return whether the step comes after its compensation."""
-        return fence == COMPENSATED
+    def is_suspended(self, fence: Fence | None) -> bool:
+        """Return whether the step comes after its compensation. Seata calls such a step suspended."""
+        return fence == Fence.COMPENSATED
 
     async def refuse(self, gid: str) -> None:
-        """Save that the step is refused. A copy that comes later must not find enough money after all."""
+        """Save that the step is refused.
+
+        Otherwise a duplicate could arrive when the account has enough money, and execute a step that the orchestrator
+        was told had failed. This needs a transaction of its own, because the refusal rolled back that of the step.
+        """
         async with self.database.transaction("refuse") as transaction:
-            if not await self.fence(transaction, gid):
-                await transaction.put(f"fence/{gid}", REFUSED)
+            if await self.lock_fence(transaction, gid) is None:
+                await transaction.put(f"fence/{gid}", Fence.REFUSED)
 
     async def on_compensate(self, compensate: Compensate) -> None:
-        """Undo a step once. If it was not executed, only set the fence, for a copy that comes later."""
+        """Undo a step once. If the step has not arrived, only set the fence.
+
+        A compensation without its step is called an empty rollback. The step may still be on its way, and the fence
+        makes `carry_out` refuse it.
+        """
         async with self.database.transaction("compensate") as transaction:
-            fence = await self.fence(transaction, compensate.gid)
-            if self.is_to_undo(fence):
+            fence = await self.lock_fence(transaction, compensate.gid)
+            if self.needs_undo(fence):
                 await self.undo(transaction, compensate.gid)
-            elif fence == COMPENSATED:
+            elif fence == Fence.COMPENSATED:
                 self.emit(Absorbed(gid=compensate.gid))
-            if fence == "":
+            if fence is None:
                 self.emit(EmptyRollback(gid=compensate.gid), durable=True)
-            if fence in ("", EXECUTED):
-                await transaction.put(f"fence/{compensate.gid}", COMPENSATED)
+            if fence in (None, Fence.EXECUTED):
+                await transaction.put(f"fence/{compensate.gid}", Fence.COMPENSATED)
         await self.reply(compensate, Done())
 
-    def is_to_undo(self, fence: str) -> bool:
+    def needs_undo(self, fence: Fence | None) -> bool:
         """Return whether the step was executed, and not compensated yet."""
-        return fence == EXECUTED
+        return fence == Fence.EXECUTED
 
     async def undo(self, transaction: Transaction, gid: str) -> None:
         """Change the accounts back, as a transaction of its own: other clients have seen the step."""
         effects: Effects = await transaction.get(f"effects/{gid}", Effects, {})
-        back = {account: -amount for account, amount in effects.items()}
-        for account, amount in sorted(back.items()):
-            await accounts.change(transaction, account, amount)
-        self.record_effects(f"{gid}/back", back)
+        reversal = accounts.negate(effects)
+        await accounts.apply_effects(transaction, reversal)
+        accounts.record_effects(self, f"{gid}/back", reversal)
 
-    async def fence(self, transaction: Transaction, gid: str) -> str:
-        """Return the state of the step here, "" if there is none. The row stays locked until the end."""
-        fence: str = await transaction.get(f"fence/{gid}", str, "")
+    async def lock_fence(self, transaction: Transaction, gid: str) -> Fence | None:
+        """Return the saga's fence, or None if it is unknown here. The row stays locked until the transaction ends."""
+        fence: Fence | None = await transaction.get(f"fence/{gid}", Fence)
         return fence
-
-    def record_effects(self, gid: str, effects: Effects) -> None:
-        """Record the changes of this transaction. Call it last, so that the events are on disk with them."""
-        self.emit(Prepared(gid=gid, effects=effects), durable=True)
-        self.emit(BranchCommitted(gid=gid), durable=True)
 
     async def on_audit(self, audit: Audit) -> None:
         """Tell a client the balances. They include what unfinished sagas have done so far."""
-        await self.reply(audit, AuditOk(balances=await accounts.balances(self.database)))
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
 
 
 # The pattern: options, checks, and what else a run needs to know.
 
 
-class SagaOptions(Holdings, frozen=True):
+class SagaOptions(AccountOptions, frozen=True):
     """The accounts and timeouts of the protocol."""
 
     limit: int = 0
@@ -296,7 +332,7 @@ class SagaOptions(Holdings, frozen=True):
     """How long a transaction waits for a locked row."""
 
 
-def place(nodes: list[str]) -> Placement:
+def place_roles(nodes: list[str]) -> Placement:
     """Return the first node as the orchestrator, the others as resource managers; one node alone is both."""
     return {"orchestrator": nodes[:1], "resource-manager": nodes[1:] or nodes}
 
@@ -317,7 +353,7 @@ SAGA = Pattern(
         "refusals-justified",
     ),
     options=SagaOptions,
-    placement=place,
+    placement=place_roles,
     grace=1.5,
     settle=0.3,
     broken=Variants("chaosctl.patterns.saga_broken:BROKEN"),

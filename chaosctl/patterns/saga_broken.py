@@ -1,17 +1,18 @@
 """Broken variants: common bugs in sagas; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.saga import COMPENSATED, EXECUTED, Orchestrator, ResourceManager, Saga
+from chaosctl.patterns.accounts import Cause
+from chaosctl.patterns.saga import Fence, Orchestrator, ResourceManager, Saga
 
 
-class SparesTheUnanswered(Orchestrator):
+class SkipsUnansweredStep(Orchestrator):
     """Does not compensate a step without an answer, although the step may have happened."""
 
     violates = "eventual-atomicity"
 
-    async def decide_to_compensate(self, gid: str, saga: Saga, failed: int, cause: str) -> None:
+    async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
         """Compensate only the steps before the failed one."""
-        await super().decide_to_compensate(gid, saga, failed - 1, cause)
+        await super().decide_to_compensate(gid, saga, failed_step - 1, cause)
 
 
 class ActsAfterCompensation(ResourceManager):
@@ -19,7 +20,7 @@ class ActsAfterCompensation(ResourceManager):
 
     violates = "eventual-atomicity"
 
-    def is_suspended(self, fence: str) -> bool:  # noqa: ARG002 (the bug)
+    def is_suspended(self, fence: Fence | None) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
@@ -28,9 +29,9 @@ class CompensatesTwice(ResourceManager):
 
     violates = "single-effect"
 
-    def is_to_undo(self, fence: str) -> bool:
-        """Return yes also for a compensated step."""
-        return fence in (EXECUTED, COMPENSATED)
+    def needs_undo(self, fence: Fence | None) -> bool:
+        """Return True also for a compensated step."""
+        return fence in (Fence.EXECUTED, Fence.COMPENSATED)
 
 
 class BeginsInMemory(Orchestrator):
@@ -43,7 +44,7 @@ class BeginsInMemory(Orchestrator):
 
 
 BROKEN: dict[str, type[Role]] = {
-    "spares-the-unanswered": SparesTheUnanswered,
+    "spares-the-unanswered": SkipsUnansweredStep,
     "no-suspension": ActsAfterCompensation,
     "no-idempotence": CompensatesTwice,
     "unlogged-begin": BeginsInMemory,

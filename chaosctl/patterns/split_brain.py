@@ -9,19 +9,22 @@ of one side replace those of the other, and entries that clients were told of ar
 The bully member on the same node (bully.py) says who leads. A new leader asks the other copies for their entries and
 continues with the newest ones. From then on, the copies accept nothing from older leaders.
 
+A *term* is the number of one leadership, and a newer leader has a higher one. A leader *takes over* when the first
+client's request of its term arrives: it sends `Ask`, collects each copy's `Have`, and keeps the newest entries. It then
+sends entries in `Append`, and counts each `Appended`.
+
 S. Davidson, H. Garcia-Molina, D. Skeen, "Consistency in Partitioned Networks" (1985), sections 2 and 4, for the choice;
 B. Oki, B. Liskov, "Viewstamped Replication" (1988), for the change of leaders. Messages may be lost, late, doubled or
 out of order, and a node comes back from a crash with what it synced.
 """
 
 from collections.abc import Sequence
-from functools import partial
 from typing import NamedTuple, TypeVar
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import Pattern, Pause, Variants, majority
-from chaosctl.node.requests import for_client
+from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import Role
 from chaosctl.patterns.bully import BullyOptions, Member
 from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
@@ -105,6 +108,9 @@ class Appended(Message):
     have: int
 
 
+# Events. `ballot` is the term: the checks of Paxos read these events too.
+
+
 class Promised(Event):
     """A copy promised to accept nothing from leaders of older terms."""
 
@@ -135,7 +141,7 @@ class Discarded(Event):
 # The account: every node has a copy, and may lead.
 
 
-M = TypeVar("M", bound=Message)
+AnswerT = TypeVar("AnswerT", bound=Message)
 
 MAX_REPEATED_ENTRIES = 200
 """A copy that lacks more entries than this gets them again only after it has answered."""
@@ -153,8 +159,7 @@ class Account(Role["SplitBrainOptions"]):
     """A copy of the account.
 
     On disk: the highest term that it has promised (`promised`), the entries, and the term of the leader that sent them
-    (`entries_term`). In memory: `term`, the term that this node leads, or 0; and `copied`, how many of the leader's
-    entries each node has on disk.
+    (`entries_term`). Terms begin at 1, and so do the *places* of entries: the last place is the number of entries.
     """
 
     async def start(self) -> None:
@@ -163,59 +168,62 @@ class Account(Role["SplitBrainOptions"]):
         self.entries_term: int = self.store.get("entries-term", int, 0)
         self.clear_entries()
         self.extend_entries(list(self.store.scan("entry/", Entry).values()))
-        self.term = 0
+        self.term = 0  # The term that this node leads, or 0.
         self.taking_over = 0  # The term that this node is about to lead, or 0.
-        self.leader = ""
-        self.silent: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
-        self.reported: dict[str, Have] = {}
-        self.copied: dict[str, int] = {}
-        self.waiting: list[PendingReply] = []
+        self.silent_nodes: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
+        self.reports: dict[str, Have] = {}  # During a takeover, by node.
+        self.copied_up_to: dict[str, int] = {}  # How many of this leader's entries each node has on disk.
+        self.pending_replies: list[PendingReply] = []
         self.spawn(self.send_missing)
 
     # Clients.
 
     async def on_book(self, book: Book) -> None:
         """Add the entry at the end, once. The answer waits until enough copies have it."""
-        if not await self.leads(forwarded=book.forwarded):
-            forwarded = for_client(Book(number=book.number, amount=book.amount, forwarded=True), book)
-            await self.reply(book, await self.forward(forwarded, BookOk))
+        leader = await self.find_leader(forwarded=book.forwarded)
+        if leader != self.node_id:
+            forwarded = on_behalf_of(Book(number=book.number, amount=book.amount, forwarded=True), book)
+            await self.reply(book, await self.forward(leader, forwarded, BookOk))
             return
         if book.number not in self.places:
             if self.balance() + book.amount < 0:
                 raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.balance()}")
-            self.write([Entry(book.number, book.amount)])
+            self.append_entries([Entry(book.number, book.amount)])
         place = self.places[book.number]
         await self.answer_when_copied(book, place, BookOk(place=place, balance=self.balance(place)))
 
     async def on_balance(self, balance: Balance) -> None:
         """Return the balance once enough copies have all entries that it includes."""
-        if not await self.leads(forwarded=balance.forwarded):
-            await self.reply(balance, await self.forward(Balance(forwarded=True), BalanceOk))
+        leader = await self.find_leader(forwarded=balance.forwarded)
+        if leader != self.node_id:
+            await self.reply(balance, await self.forward(leader, Balance(forwarded=True), BalanceOk))
             return
         answer = BalanceOk(place=len(self.entries), balance=self.balance())
         await self.answer_when_copied(balance, len(self.entries), answer)
 
     async def on_statement(self, statement: Statement) -> None:
         """Return all entries once enough copies have them."""
-        if not await self.leads(forwarded=statement.forwarded):
-            await self.reply(statement, await self.forward(Statement(forwarded=True), StatementOk))
+        leader = await self.find_leader(forwarded=statement.forwarded)
+        if leader != self.node_id:
+            await self.reply(statement, await self.forward(leader, Statement(forwarded=True), StatementOk))
             return
         await self.answer_when_copied(statement, len(self.entries), StatementOk(entries=list(self.entries)))
 
-    async def leads(self, *, forwarded: bool) -> bool:
-        """Ask the member on this node who leads. Return whether it is this node; raises RpcError if nobody may work."""
+    async def find_leader(self, *, forwarded: bool) -> str:
+        """Ask the member on this node who leads. If it is this node, take over the account first.
+
+        Raises RpcError if no node may work, or if a request that was `forwarded` has reached the wrong node.
+        """
         confirmed = await self.rpc(self.node_id, WhoLeads(), self.options.request_timeout, WhoLeadsOk)
-        self.leader = confirmed.leader
         if confirmed.leader == self.node_id:
             await self.take_over(confirmed.term)
-            return True
-        if forwarded:
+        elif forwarded:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "another one leads by now", leader=confirmed.leader)
-        return False
+        return confirmed.leader
 
-    async def forward(self, request: Message, answer: type[M]) -> M:
+    async def forward(self, leader: str, request: Message, answer: type[AnswerT]) -> AnswerT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
-        return await self.rpc(self.leader, request, self.options.request_timeout, answer)
+        return await self.rpc(leader, request, self.options.request_timeout, answer)
 
     def balance(self, place: int | None = None) -> int:
         """Return the balance after this number of entries, or after all."""
@@ -223,67 +231,91 @@ class Account(Role["SplitBrainOptions"]):
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
         """Answer a client as soon as enough copies have the entries up to this place."""
-        self.waiting.append(PendingReply(place, request, answer))
+        self.pending_replies.append(PendingReply(place, request, answer))
         await self.send_entries()
-        await self.sync_own()
+        await self.sync_own_copy()
 
     # A new leader.
 
-    def is_enough(self, members: set[str]) -> bool:
-        """Return whether these may work: a majority of all nodes, or half of them with the tie-breaker."""
+    def is_quorum(self, members: set[str]) -> bool:
+        """Return whether these may work: a majority of all nodes, or half of them with the tie-breaker.
+
+        The tie-breaker is one node that the options name. If the nodes split into two equal halves, only one half has
+        it. With `rule = "none"`, any one node is enough.
+        """
         if self.options.rule == "none":
             return bool(members)  # There may be none yet if the disks are slower than `gather`.
         is_half = 2 * len(members) == len(self.nodes)
         return len(members) >= majority(len(self.nodes)) or (is_half and self.options.tie_breaker in members)
 
     async def take_over(self, term: int) -> None:
-        """Lead this term, with the newest entries that a copy reports. The first request of a term begins it."""
+        """Lead this term, with the newest entries that a copy reports. The first request of a term begins it.
+
+        This waits for the whole time `gather`, not only for the first quorum. With `rule = "none"`, one report is a
+        quorum already, and the leader would miss newer copies that it can reach.
+
+        Raises RpcError if another request is taking over, a newer term has begun, or too few copies answer.
+        """
         if self.term == term:
             return
         if self.taking_over == term or term < self.promised:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "somebody takes over")
-        self.taking_over, self.reported = term, {}
+
+        self.taking_over = term
+        self.reports = {}
         for node in self.nodes:
             await self.send(node, Ask(term=term))
         await self.sleep(self.options.gather)
-        is_due = self.taking_over == term  # Else a newer term began meanwhile, and `reported` belongs to that one.
-        self.taking_over = 0 if is_due else self.taking_over
-        if is_due and self.promised == term and self.is_enough(set(self.reported)):
-            newest = max(self.reported.values(), key=self.newness)
-            self.replace_entries(term, newest.entries)
-            self.term, self.copied = term, {}
-            self.emit(TookOver(term=term, entries=len(self.entries)))
-            return
-        raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer")
 
-    def newness(self, have: Have) -> tuple[int, int]:
-        """Return what orders copies: the term of the leader that sent them, then the number of entries."""
-        return have.entries_term, len(have.entries)
+        is_superseded = self.taking_over != term  # A newer term began meanwhile, and `reports` belongs to that one.
+        if not is_superseded:
+            self.taking_over = 0
+        if is_superseded or self.promised != term or not self.is_quorum(set(self.reports)):
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer")
+
+        newest = max(self.reports.values(), key=self.recency)
+        self.replace_entries(term, newest.entries)
+        self.term = term
+        self.copied_up_to = {}
+        self.emit(TookOver(term=term, entries=len(self.entries)))
+
+    def recency(self, report: Have) -> tuple[int, int]:
+        """Return what orders copies: the term of the leader that sent them, then the number of entries.
+
+        The term comes first, because a longer copy from an older leader may end in entries that were never confirmed,
+        and lack newer ones that were.
+        """
+        return report.entries_term, len(report.entries)
 
     async def on_ask(self, ask: Ask) -> None:
         """Promise to accept nothing from older leaders. This is on disk before the new leader counts on it."""
         if ask.term < self.promised:
             return
         self.promise(ask.term)
-        have = Have(term=ask.term, entries_term=self.entries_term, entries=list(self.entries))
+        report = Have(term=ask.term, entries_term=self.entries_term, entries=list(self.entries))
         await self.store.sync("promise")
-        await self.reply(ask, have)
+        await self.reply(ask, report)
 
-    async def on_have(self, have: Have) -> None:
+    async def on_have(self, report: Have) -> None:
         """Remember what a copy reports."""
-        if have.term == self.taking_over:
-            self.reported[have.src] = have
+        if report.term == self.taking_over:
+            self.reports[report.src] = report
 
     def promise(self, term: int) -> None:
-        """Enter a newer term, and stop leading. Clients that wait here get no result: a later leader may keep it."""
+        """Enter a newer term, and stop leading.
+
+        Clients that wait here are told that the outcome is unknown. Their entries may be on other copies already, and a
+        later leader may keep them or drop them.
+        """
         if term > self.promised:
-            self.promised, self.term = term, 0
+            self.promised = term
+            self.term = 0
             self.store.put("promised", term)
             self.emit(Promised(ballot=term), durable=True)
-            waiting, self.waiting = self.waiting, []
-            self.spawn(partial(self.give_up, [request for _, request, _ in waiting]))
+            self.spawn(self.reply_unknown_outcome, [pending.request for pending in self.pending_replies])
+            self.pending_replies = []
 
-    async def give_up(self, requests: Sequence[Message]) -> None:
+    async def reply_unknown_outcome(self, requests: Sequence[Message]) -> None:
         """Tell clients that the outcome of their requests is unknown."""
         for request in requests:
             await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="deposed before enough copies had it"))
@@ -301,23 +333,33 @@ class Account(Role["SplitBrainOptions"]):
         """Send each copy what it lacks. A copy that has confirmed nothing in this term gets all entries."""
         # Read everything before the first send: another node may lead when a send has waited.
         appends = {node: self.append_for(node) for node in self.nodes if self.is_behind(node)}
-        self.silent.update(appends)
+        self.silent_nodes.update(appends)
         for node, append in appends.items():
             await self.send(node, append)
 
     def is_behind(self, node: str) -> bool:
         """Return whether this is another node that has not confirmed all entries in this term."""
-        return node != self.node_id and (node not in self.copied or self.copied[node] < len(self.entries))
+        return node != self.node_id and (node not in self.copied_up_to or self.copied_up_to[node] < len(self.entries))
 
     def append_for(self, node: str) -> Append:
-        """Return the entries that a copy lacks. One that is silent and far behind is only asked how many it has."""
-        after = self.copied.get(node, 0)
-        if node in self.silent and len(self.entries) - after > MAX_REPEATED_ENTRIES:
+        """Return the message with the entries that a copy lacks.
+
+        A copy that is down would otherwise get an ever longer message with each heartbeat. So if it has not answered
+        and is far behind, it gets an `Append` without entries. Its answer says how many it has, and it then gets the
+        rest.
+        """
+        after = self.copied_up_to.get(node, 0)
+        if node in self.silent_nodes and len(self.entries) - after > MAX_REPEATED_ENTRIES:
             after = len(self.entries)
         return Append(term=self.term, after=after, entries=self.entries[after:])
 
     async def on_append(self, append: Append) -> None:
-        """Save the leader's entries before the answer. An old leader learns the newer term from the answer."""
+        """Save the leader's entries before the answer. An old leader learns the newer term from the answer.
+
+        Entries of different leaders are never mixed. A new leader's entries replace this copy, which is possible only
+        if the message has them from the start. Further entries of the same leader are added if they leave no gap. Any
+        other message changes no entry, and the answer tells the leader where to continue.
+        """
         if not self.accepts(append):
             await self.reply(append, Appended(term=self.promised, have=0))
             return
@@ -325,11 +367,12 @@ class Account(Role["SplitBrainOptions"]):
         if append.term != self.entries_term and append.after == 0:
             self.replace_entries(append.term, append.entries)
         elif append.term == self.entries_term and append.after <= len(self.entries):
-            known = len(self.entries) - append.after  # The entries of one leader only grow: a late message adds none.
-            self.write(append.entries[known:])
-        have = len(self.entries) if append.term == self.entries_term else 0
+            # Skip the entries that are here already. With 5 here and `after` = 3, those are the first 2 of the message.
+            overlap = len(self.entries) - append.after
+            self.append_entries(append.entries[overlap:])
+        count = len(self.entries) if append.term == self.entries_term else 0
         await self.store.sync("append")
-        await self.reply(append, Appended(term=append.term, have=have))
+        await self.reply(append, Appended(term=append.term, have=count))
 
     def accepts(self, append: Append) -> bool:
         """Return whether no newer term is promised."""
@@ -338,46 +381,49 @@ class Account(Role["SplitBrainOptions"]):
     async def on_appended(self, appended: Appended) -> None:
         """Count a copy, and answer clients whose entries enough copies have."""
         assert self.term in (0, self.promised), "a node leads only the newest term that it has promised"
-        self.silent.discard(appended.src)
+        self.silent_nodes.discard(appended.src)
         if appended.term > self.promised:
             self.promise(appended.term)
         elif appended.term == self.term:
-            self.copied[appended.src] = max(appended.have, self.copied.get(appended.src, 0))
-            await self.answer_copied()
+            self.copied_up_to[appended.src] = max(appended.have, self.copied_up_to.get(appended.src, 0))
+            await self.send_ready_replies()
 
-    async def sync_own(self) -> None:
+    async def sync_own_copy(self) -> None:
         """Count the leader's own copy once it is on disk."""
-        term, have = self.term, len(self.entries)
+        term = self.term
+        count = len(self.entries)  # Read before the sync: later entries may not be part of it.
         await self.store.sync("book")
         if term == self.term:
-            self.copied[self.node_id] = max(have, self.copied.get(self.node_id, 0))
-            await self.answer_copied()
+            self.copied_up_to[self.node_id] = max(count, self.copied_up_to.get(self.node_id, 0))
+            await self.send_ready_replies()
 
-    async def answer_copied(self) -> None:
+    async def send_ready_replies(self) -> None:
         """Answer all clients whose entries enough copies have."""
-        due = [waiting for waiting in self.waiting if self.is_copied(waiting.place)]
-        self.waiting = [waiting for waiting in self.waiting if not self.is_copied(waiting.place)]
-        for _, request, answer in due:  # Removed before the first reply: the term may end while that waits.
-            await self.reply(request, answer)
+        ready = [pending for pending in self.pending_replies if self.is_copied(pending.place)]
+        self.pending_replies = [pending for pending in self.pending_replies if not self.is_copied(pending.place)]
+        for pending in ready:  # Removed before the first reply: the term may end while that waits.
+            await self.reply(pending.request, pending.answer)
 
     def is_copied(self, place: int) -> bool:
         """Return whether enough nodes, with this one, have the entries up to this place on disk."""
-        members = {node for node, have in self.copied.items() if have >= place}
-        return self.node_id in members and self.is_enough(members)
+        members = {node for node, count in self.copied_up_to.items() if count >= place}
+        return self.node_id in members and self.is_quorum(members)
 
     def replace_entries(self, term: int, entries: Sequence[Entry]) -> None:
         """Replace all entries with those of this term's leader, and record which ones are lost here."""
-        kept = {entry.number for entry in entries}
-        if dropped := [entry.number for entry in self.entries if entry.number not in kept]:
-            self.emit(Discarded(term=self.entries_term, numbers=dropped), durable=True)
+        surviving_numbers = {entry.number for entry in entries}
+        lost_numbers = [entry.number for entry in self.entries if entry.number not in surviving_numbers]
+        if lost_numbers:
+            self.emit(Discarded(term=self.entries_term, numbers=lost_numbers), durable=True)
+
         self.entries_term = term
         self.store.put("entries-term", term)
         for place in range(len(entries), len(self.entries)):
             self.store.delete(f"entry/{place:012}")
         self.clear_entries()
-        self.write(entries)
+        self.append_entries(entries)
 
-    def write(self, entries: Sequence[Entry]) -> None:
+    def append_entries(self, entries: Sequence[Entry]) -> None:
         """Add entries at the end. They are on disk with the next sync."""
         for place, entry in enumerate(entries, len(self.entries)):
             self.store.put(f"entry/{place:012}", entry)
@@ -415,7 +461,7 @@ SPLIT_BRAIN = Pattern(
     name="split-brain",
     summary="One replicated bank account. During a partition, both sides work or only a majority",
     roles={"member": Member, "account": Account},
-    everywhere=("member", "account"),
+    roles_on_every_node=("member", "account"),
     workloads=("account",),
     checks=(
         "acknowledged-kept",

@@ -22,9 +22,9 @@ class LongestWins(Account):
 
     violates = "acknowledged-kept"
 
-    def newness(self, have: Have) -> tuple[int, int]:
+    def recency(self, report: Have) -> tuple[int, int]:
         """Compare the number of entries first, then the term."""
-        return len(have.entries), have.entries_term
+        return len(report.entries), report.entries_term
 
 
 class NoFence(Account):

@@ -5,6 +5,11 @@ Multi-Paxos agree on the log; this store is above both. A node answers a client 
 itself. Reads go through the log too, and their place in it decides which writes they see; or they only need to know how
 far the log must be applied (`ReadIndexStore`).
 
+A *slot* is a position in the log, from 1. Its command is *chosen* once the nodes have agreed on it, and *applied* once
+a store has executed it. A write takes this way:
+
+    client --Write--> store --Submit--> leader --Chosen--> every store, and the client's store answers it
+
 The log may have a command twice, because a client or a node sent it again. So the state includes the last command of
 each client and its result, and a command that was applied before has no second effect. Snapshots include this as well:
 otherwise a node that installed one could apply a command again.
@@ -14,7 +19,6 @@ R. van Renesse, D. Altinbuken, "Paxos Made Moderately Complex" (2015), section 2
 for reads.
 """
 
-from functools import partial
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -27,45 +31,52 @@ from chaosctl.patterns.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
 # Commands and snapshots, and the messages between a store and the log below it.
 
 
-class Command(msgspec.Struct, frozen=True, gc=False):  # Each node has all of them, and none is in a cycle.
+Action = Literal["noop", "read", "write", "cas"]
+
+
+class Command(msgspec.Struct, frozen=True, gc=False):  # Commands are many, and form no cycles.
     """An entry of the log: a client's operation, or "noop" for a slot without one.
 
-    `client` and `number`, the client's `msg_id`, identify it. A cas sets `value` if the key has `expected`.
+    `client` and `number`, the client's `msg_id`, identify it. `f` is the function, as in Jepsen's histories.
+    A cas (compare-and-set) sets `value` if the key has `expected`.
     """
 
     client: str
     number: int
-    f: Literal["noop", "read", "write", "cas"]
+    f: Action
     key: int | str = ""
     value: Any = None
     expected: Any = None
 
 
-NOOP = Command("", 0, "noop")
+NOOP = Command(client="", number=0, f="noop")
 
 
-class Done(msgspec.Struct, frozen=True):
+class LastCommand(msgspec.Struct, frozen=True):
     """The last command of a client that was applied, and its result. `f` is "refused" for a cas that failed."""
 
     client: str
     number: int
-    f: str
+    f: Action | Literal["refused"]
     result: Any = None
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """The state after slot `slot`: the value of each key, and the last command of each client."""
+    """The state after slot `slot`: the value of each key (`data`), and the last command of each client (`done`)."""
 
     slot: int
     data: list[tuple[int | str, Any]]
-    done: list[Done]
+    done: list[LastCommand]
 
 
-NOTHING = Snapshot(0, [], [])
+EMPTY_SNAPSHOT = Snapshot(slot=0, data=[], done=[])
 
 
 class LeaderIs(Message):
-    """The proposer or voter on a node tells the store there who leads. `last`: the log has at least this slot."""
+    """The proposer or voter on a node tells the store there who leads.
+
+    `leader` is empty if none is known. `last`: the log has at least this slot.
+    """
 
     leader: str
     last: int
@@ -151,51 +162,56 @@ class Machine:
     def __init__(self, snapshot: Snapshot) -> None:
         self.slot = snapshot.slot
         self.data: dict[int | str, Any] = dict(snapshot.data)
-        self.done: dict[str, Done] = {done.client: done for done in snapshot.done}
+        self.last_commands: dict[str, LastCommand] = {last.client: last for last in snapshot.done}
 
     def snapshot(self) -> Snapshot:
         """Return the state after the last slot applied."""
-        return Snapshot(self.slot, list(self.data.items()), list(self.done.values()))
+        return Snapshot(self.slot, list(self.data.items()), list(self.last_commands.values()))
 
     def apply(self, command: Command) -> None:
         """Apply the command of the next slot. If it was applied before, it has no effect."""
         self.slot += 1
-        if command.f != "noop" and not self.is_done(command.client, command.number):
-            self.done[command.client] = Done(command.client, command.number, *self.execute(command))
+        if command.f != "noop" and not self.is_applied(command.client, command.number):
+            self.last_commands[command.client] = self.execute(command)
 
-    def is_done(self, client: str, number: int) -> bool:
-        """Return whether this command of a client, or a later one, was applied."""
-        return client in self.done and self.done[client].number >= number
+    def is_applied(self, client: str, number: int) -> bool:
+        """Return whether this command of a client, or a later one, was applied.
+
+        A client sends one request at a time, with growing numbers. If a later one was applied, the client has stopped
+        waiting for this one, which must then have no effect any more.
+        """
+        return client in self.last_commands and self.last_commands[client].number >= number
 
     def answer(self, client: str) -> Message:
         """Return the answer to a client's last command."""
-        match self.done[client]:
-            case Done(f="read", result=result):
+        match self.last_commands[client]:
+            case LastCommand(f="read", result=result):
                 return ReadOk(value=result)
-            case Done(f="write"):
+            case LastCommand(f="write"):
                 return WriteOk()
-            case Done(f="cas"):
+            case LastCommand(f="cas"):
                 return CasOk()
-            case done:
-                return Error(code=ErrorCode.PRECONDITION_FAILED, text=f"found {done.result!r}")
+            case refused:
+                return Error(code=ErrorCode.PRECONDITION_FAILED, text=f"found {refused.result!r}")
 
-    def execute(self, command: Command) -> tuple[str, Any]:
-        """Carry out a command, and return what was done and its result."""
-        present = self.data.get(command.key)
+    def execute(self, command: Command) -> LastCommand:
+        """Carry out a command, and return it with its result."""
+        old_value = self.data.get(command.key)
         if command.f == "read":
-            return "read", present
-        if command.f == "cas" and present != command.expected:
-            return "refused", present
+            return LastCommand(command.client, command.number, "read", result=old_value)
+        if command.f == "cas" and old_value != command.expected:
+            return LastCommand(command.client, command.number, "refused", result=old_value)
         self.data[command.key] = command.value
-        return command.f, None
+        return LastCommand(command.client, command.number, command.f)
 
 
 # The replica: it learns the log, applies it, and serves clients.
 
 
-MAX_CATCH_UP_SLOTS = 200  # Maximum number of slots in one answer to `CatchUp`.
+MAX_CATCH_UP_SLOTS = 200
+"""Maximum number of slots in one answer to `CatchUp`."""
 
-RequestName = tuple[str, int]
+RequestId = tuple[str, int]
 """A client and the `msg_id` of its request."""
 
 
@@ -222,16 +238,16 @@ class LogStore(Role[LogStoreOptions]):
     With the option `snapshot` it saves its state from time to time, and deletes the commands before.
     """
 
-    is_replicated = True
+    is_replicated = True  # Tells the node that this role may answer before its own sync.
 
     async def start(self) -> None:
         """Restart from the last snapshot, and apply the commands that were on disk."""
         saved = self.store.scan("chosen/", Command)
         self.chosen = {int(key.removeprefix("chosen/")): command for key, command in saved.items()}
-        self.machine = Machine(self.store.get("snapshot", Snapshot, NOTHING))
+        self.machine = Machine(self.store.get("snapshot", Snapshot, EMPTY_SNAPSHOT))
         self.leader = ""
         self.snapshot_slot = self.machine.slot
-        self.waiting: dict[RequestName, Message] = {}
+        self.waiting: dict[RequestId, Message] = {}
         await self.apply_chosen()
 
     # Clients.
@@ -246,7 +262,7 @@ class LogStore(Role[LogStoreOptions]):
 
     async def on_cas(self, cas: Cas) -> None:
         """Put a compare-and-set into the log."""
-        await self.submit(cas, Command(cas.src, cas.msg_id or 0, "cas", cas.key, cas.to, cas.from_))
+        await self.submit(cas, Command(cas.src, cas.msg_id or 0, "cas", cas.key, value=cas.to, expected=cas.from_))
 
     async def submit(self, request: Message, command: Command) -> None:
         """Submit a command to the leader, and answer the client when it is applied here."""
@@ -254,34 +270,37 @@ class LogStore(Role[LogStoreOptions]):
 
     async def ask_leader(self, request: Message, question: Message) -> None:
         """Send the leader what a client's request needs, again and again until the client has its answer."""
-        name = (request.src, request.msg_id or 0)
-        if self.machine.is_done(*name) or name in self.waiting:
+        request_id = (request.src, request.msg_id or 0)
+        if self.machine.is_applied(*request_id) or request_id in self.waiting:
             return  # The request came twice.
         if not self.leader:
             text = "no leader is known here"
             await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text))
             return
-        self.waiting[name] = request
-        self.spawn(partial(self.ask_until_answered, name, question))
+        self.waiting[request_id] = request
+        self.spawn(self.ask_until_answered, request_id, question)
 
-    async def ask_until_answered(self, name: RequestName, question: Message) -> None:
+    async def ask_until_answered(self, request_id: RequestId, question: Message) -> None:
         """Send a question until the client has its answer. After `request_timeout`, the outcome is unknown."""
         deadline = self.now() + self.options.request_timeout
-        while name in self.waiting and self.now() < deadline:
+        while request_id in self.waiting and self.now() < deadline:
             if self.leader:
                 await self.send(self.leader, question)
             await self.sleep(self.options.retry)
-        if request := self.waiting.pop(name, None):
+        if request := self.waiting.pop(request_id, None):
             await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="not applied in time"))
 
-    async def on_leader_is(self, news: LeaderIs) -> None:
+    async def on_leader_is(self, message: LeaderIs) -> None:
         """Remember who leads, and ask for commands that this store has missed."""
-        self.leader = news.leader
-        if self.machine.slot < news.last and self.leader:
-            request = CatchUp(first=self.machine.slot + 1)
-            others = [node for node in self.placement["store"] if node != self.node_id]
-            for node in [self.leader] if self.leader in others else others:
-                await self.send(node, request)
+        self.leader = message.leader
+        if not self.leader or self.machine.slot >= message.last:
+            return
+        request = CatchUp(first=self.machine.slot + 1)
+        other_stores = [node for node in self.placement["store"] if node != self.node_id]
+        # Ask the leader's store. If the leader's node has no store, or is this node, ask all other stores.
+        sources = [self.leader] if self.leader in other_stores else other_stores
+        for node in sources:
+            await self.send(node, request)
 
     # The log.
 
@@ -291,10 +310,10 @@ class LogStore(Role[LogStoreOptions]):
         for slot, command in chosen.commands:
             if slot not in self.chosen and slot > self.snapshot_slot:
                 self.chosen[slot] = command
-                self.keep(slot, command)
+                self.save_chosen(slot, command)
         await self.apply_chosen()
 
-    def keep(self, slot: int, command: Command) -> None:
+    def save_chosen(self, slot: int, command: Command) -> None:
         """Report a chosen command, and put it on disk with the next sync."""
         self.store.put(f"chosen/{slot}", command)
         self.emit(Learned(slot=slot, value=command))
@@ -305,30 +324,37 @@ class LogStore(Role[LogStoreOptions]):
             await self.reply(request, InstallSnapshot(snapshot=self.machine.snapshot()))
             return
         slots = range(request.first, request.first + MAX_CATCH_UP_SLOTS)
-        known = [(slot, self.chosen[slot]) for slot in slots if slot in self.chosen]
-        if known:
-            await self.reply(request, Chosen(commands=known))
+        commands = [(slot, self.chosen[slot]) for slot in slots if slot in self.chosen]
+        if commands:
+            await self.reply(request, Chosen(commands=commands))
 
-    async def on_install_snapshot(self, news: InstallSnapshot) -> None:
-        """Replace the state with that of another store, which is ahead."""
-        if news.snapshot.slot > self.machine.slot:
-            self.machine = Machine(news.snapshot)
-            self.emit(SnapshotInstalled(index=self.machine.slot))
-            await self.take_snapshot()
-            for name in [name for name in self.waiting if self.machine.is_done(*name)]:
-                await self.reply(self.waiting.pop(name), self.machine.answer(name[0]))
-            await self.apply_chosen()
+    async def on_install_snapshot(self, install: InstallSnapshot) -> None:
+        """Replace the state with that of another store, if that one is ahead."""
+        if install.snapshot.slot <= self.machine.slot:
+            return
+        self.machine = Machine(install.snapshot)
+        self.emit(SnapshotInstalled(index=self.machine.slot))
+        await self.take_snapshot()
+
+        applied_requests = [request_id for request_id in self.waiting if self.machine.is_applied(*request_id)]
+        for client, number in applied_requests:
+            if request := self.waiting.pop((client, number), None):  # It may time out during an earlier reply.
+                await self.reply(request, self.machine.answer(client))
+        await self.apply_chosen()
 
     async def apply_chosen(self) -> None:
         """Apply commands in order, up to the first slot that is missing, and answer their clients."""
-        before = self.machine.slot
+        previous_slot = self.machine.slot
         while command := self.chosen.get(self.machine.slot + 1):
             self.machine.apply(command)
             self.emit(CommandApplied(index=self.machine.slot, command=command))
             if request := self.waiting.pop((command.client, command.number), None):
                 await self.reply(request, self.machine.answer(command.client))
-        if self.machine.slot > before and self.node_id in self.placement.get("proposer", ()):
+
+        # Only Multi-Paxos has proposers. The one on this node can leave the applied slots out of its next phase 1.
+        if self.machine.slot > previous_slot and self.node_id in self.placement.get("proposer", ()):
             await self.send(self.node_id, Applied(slot=self.machine.slot))
+        # Take a snapshot every `snapshot` slots, unless that option is 0.
         if 0 < self.options.snapshot <= self.machine.slot - self.snapshot_slot:
             await self.take_snapshot()
 
@@ -339,6 +365,7 @@ class LogStore(Role[LogStoreOptions]):
         for slot in [slot for slot in self.chosen if slot <= self.snapshot_slot]:
             del self.chosen[slot]
             self.store.delete(f"chosen/{slot}")
+        # Read before the sync: another handler may take a newer snapshot, which this sync does not cover.
         snapshot_slot = self.snapshot_slot
         await self.store.sync("snapshot")  # Before the acceptor deletes what it replaces.
         if self.node_id in self.placement.get("acceptor", ()):
@@ -354,7 +381,7 @@ class ReadIndexStore(LogStore):
 
     async def start(self) -> None:
         """Restart without waiting reads."""
-        self.readers: list[tuple[int, RequestName]] = []  # Each read with the slot that it waits for.
+        self.readers: list[tuple[int, RequestId]] = []  # Each read with the slot that it waits for.
         await super().start()
 
     async def on_read(self, read: Read) -> None:
@@ -373,10 +400,11 @@ class ReadIndexStore(LogStore):
 
     async def answer_readers(self) -> None:
         """Answer the reads whose slot is applied."""
-        due = [name for slot, name in self.readers if slot <= self.machine.slot]
-        self.readers = [(slot, name) for slot, name in self.readers if slot > self.machine.slot]
+        ready = [request_id for slot, request_id in self.readers if slot <= self.machine.slot]
+        self.readers = [(slot, request_id) for slot, request_id in self.readers if slot > self.machine.slot]
         data = self.machine.data
-        for name in due:
-            read = self.waiting.pop(name, None)  # None: the leader was asked twice, and this is its second answer.
+        for request_id in ready:
+            # The read is gone if it has timed out, or if the leader was asked twice and this is its second answer.
+            read = self.waiting.pop(request_id, None)
             if isinstance(read, Read):
                 await self.reply(read, ReadOk(value=data.get(read.key)))

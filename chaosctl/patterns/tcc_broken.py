@@ -1,7 +1,7 @@
 """Broken variants: common bugs in Try, Confirm, Cancel; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.tcc import CONFIRMING, Cancel, ResourceManager, TransactionManager
+from chaosctl.patterns.tcc import Cancel, Fence, Phase, ResourceManager, TransactionManager
 
 FENCE_LIFETIME_S = 0.02
 """Seata keeps its fences for days, but the effect is the same: a message can always come later than that."""
@@ -12,7 +12,7 @@ class TriesAfterCancel(ResourceManager):
 
     violates = "nothing-in-doubt"
 
-    def is_suspended(self, fence: str) -> bool:  # noqa: ARG002 (the bug)
+    def is_suspended(self, fence: Fence | None) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
@@ -25,12 +25,12 @@ class ForgetsFences(ResourceManager):
         """Cancel, and delete the fence soon after."""
         await super().on_cancel(cancel)
 
-        async def forget() -> None:
+        async def forget_fence() -> None:
             await self.sleep(FENCE_LIFETIME_S)
             async with self.database.transaction("forget") as transaction:
                 await transaction.delete(f"fence/{cancel.gid}")
 
-        self.spawn(forget)
+        self.spawn(forget_fence)
 
 
 class ConfirmsTwice(ResourceManager):
@@ -38,7 +38,7 @@ class ConfirmsTwice(ResourceManager):
 
     violates = "single-effect"
 
-    def is_confirmed(self, fence: str) -> bool:  # noqa: ARG002 (the bug)
+    def is_confirmed(self, fence: Fence | None) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
@@ -49,7 +49,7 @@ class DecidesInMemory(TransactionManager):
 
     async def confirm(self, gid: str, participants: list[str]) -> None:
         """Save the decision without a sync."""
-        self.put(gid, CONFIRMING, participants)
+        self.write_log(gid, Phase.CONFIRMING, participants)
 
 
 BROKEN: dict[str, type[Role]] = {

@@ -10,6 +10,10 @@ in doubt that asks about one is told so. So the record must be on disk before an
 until the last participant has committed. A participant that only read has nothing to commit, and takes no part in phase
 2.
 
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`. An operator can end the transactions in doubt at a participant without
+the manager. This is called a *heuristic decision*, and it may break atomicity.
+
 C. Mohan, B. Lindsay, R. Obermarck, "Transaction Management in the R* Distributed Database Management System" (1986),
 section 3, called "the paper" here. Its coordinator and subordinates have the names of XA: transaction manager and
 resource managers. The protocol without presumed abort is J. Gray's, "Notes on Data Base Operating Systems" (1978),
@@ -19,6 +23,7 @@ their rows locked (J. Gray, L. Lamport, "Consensus on Transaction Commit", 2006,
 """
 
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
 
 import msgspec
@@ -26,29 +31,24 @@ import msgspec
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, Message, RpcError
 from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
-from chaosctl.node.requests import is_new
+from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.patterns import accounts
 from chaosctl.patterns.accounts import (
-    ABORT,
-    COMMIT,
-    COORDINATOR_RECOVERY,
-    HEURISTIC_DECISION,
-    LOCK_TIMEOUT,
-    PARTICIPANT_TIMEOUT,
-    WAIT,
     Aborted,
     Absorbed,
+    AccountOptions,
     Audit,
     AuditOk,
     Began,
     BranchCommitted,
+    Cause,
     Decided,
     Effects,
     Ended,
     GuaranteedTransfer,
-    Holdings,
     Order,
+    Outcome,
     Prepared,
     Transfer,
     cause_of,
@@ -58,7 +58,11 @@ from chaosctl.patterns.accounts import (
 
 
 class Prepare(Message):
-    """Phase 1: prepare these changes, and vote. `covers`: the least balances of accounts that are only read."""
+    """Phase 1: prepare these changes, and vote.
+
+    `covers` has the minimum balance of each account that is only read. A transfer of 5 that a2 guarantees has `{"a2":
+    5}` there.
+    """
 
     gid: str
     effects: Effects
@@ -105,7 +109,7 @@ class Inquire(Message):
 class Decision(Message):
     """The decision: commit or abort; or wait, because there is none yet."""
 
-    outcome: str
+    outcome: Outcome
 
 
 # Events, beside those that all transactions report (accounts.py).
@@ -158,39 +162,48 @@ class HeuristicMixed(Event):
 # The transaction manager (the paper's coordinator).
 
 
-VOTING, DECIDING, COMMITTED, ABORTED = "voting", "deciding", "committed", "aborted"
+class State(Enum):
+    """How far the manager has come with a transaction."""
+
+    VOTING = auto()
+    DECIDING = auto()  # All have voted yes, and the commit record is not on disk yet.
+    COMMITTED = auto()
+    ABORTED = auto()
 
 
 @dataclass
 class Transaction:
-    """A transaction that has not ended. `missing`: participants that have not voted, then that have not committed.
+    """A transaction that has not ended.
 
-    Participants that only read are removed from `participants` when they vote.
+    `missing` has the participants that the manager waits for: in phase 1 for their vote, in phase 2 for their
+    `Committed`. A participant that only read is removed from `participants` when it votes. `request` is None after a
+    restart, when no client can be answered any more.
     """
 
     gid: str
     participants: tuple[str, ...]
     request: Transfer | Order | None = None
-    state: str = VOTING
+    state: State = State.VOTING
 
     def __post_init__(self) -> None:
         self.missing = set(self.participants)
 
 
 class TransactionManager(Role["TwoPhaseCommitOptions"]):
-    """Collects the votes and decides. On disk: each commit that a participant may not know yet, and `starts`."""
+    """Collects the votes and decides. On disk: each commit that a participant may not know yet."""
 
     async def start(self) -> None:
         """Continue phase 2 of each commit on disk. Every other transaction is aborted: it has no record."""
         self.starts: int = self.store.get("starts", int, 0) + 1
         self.store.put("starts", self.starts)
-        await self.store.sync("starts")  # Part of each gid: no gid is used again after a crash.
-        self.begun = 0
+        # The number of starts is part of each gid. So no gid is used again, although a crash resets the count below.
+        await self.store.sync("starts")
+        self.transaction_count = 0
         self.transactions: dict[str, Transaction] = {}
         for key, participants in self.store.scan("commit/", tuple[str, ...]).items():
-            transaction = Transaction(key.removeprefix("commit/"), participants, state=COMMITTED)
+            transaction = Transaction(key.removeprefix("commit/"), participants, state=State.COMMITTED)
             self.transactions[transaction.gid] = transaction
-            self.spawn(partial(self.tell_commit, transaction))
+            self.spawn(self.tell_commit, transaction)
 
     async def on_transfer(self, transfer: Transfer) -> None:
         """Move money between two accounts."""
@@ -205,34 +218,34 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         """Sell one unit of an item: this changes accounts of three services."""
         await self.begin(order)
 
-    async def begin(self, request: Transfer | Order, least: Effects | None = None) -> None:
+    async def begin(self, request: Transfer | Order, minimum_balances: Effects | None = None) -> None:
         """Phase 1: ask every participant to prepare, and abort if a vote is missing in the end.
 
-        `least`: the least balances of accounts that are only read.
+        `minimum_balances`: the minimum balances of accounts that are only read.
         """
         holders = self.placement["resource-manager"]
-        effects = accounts.by_holder(accounts.legs_of(request, self.options), holders)
-        covers = accounts.by_holder(least or {}, holders)
-        if not is_new(self.store, request):
-            return
-        self.begun += 1
-        transaction = Transaction(
-            f"{self.node_id}-{self.starts}-{self.begun}", tuple(sorted({*effects, *covers})), request
-        )
-        self.transactions[transaction.gid] = transaction
-        self.emit(Began(gid=transaction.gid, participants=sorted(effects)))  # Without those that only read.
+        effects = accounts.group_by_holder(accounts.legs_of(request, self.options), holders)
+        covers = accounts.group_by_holder(minimum_balances or {}, holders)
+        if not claim_request(self.store, request):
+            return  # The network doubled the request.
+
+        self.transaction_count += 1
+        gid = f"{self.node_id}-{self.starts}-{self.transaction_count}"
+        transaction = Transaction(gid, participants=tuple(sorted({*effects, *covers})), request=request)
+        self.transactions[gid] = transaction
+        self.emit(Began(gid=gid, participants=sorted(effects)))  # Without those that only read.
+
         for participant in transaction.participants:
-            work = effects.get(participant, {})
-            least = covers.get(participant, {})
-            await self.send(participant, Prepare(gid=transaction.gid, effects=work, covers=least))
+            prepare = Prepare(gid=gid, effects=effects.get(participant, {}), covers=covers.get(participant, {}))
+            await self.send(participant, prepare)
         await self.sleep(self.options.vote_timeout)
-        if transaction.state == VOTING:
-            await self.abort(transaction, "not all votes came in time", PARTICIPANT_TIMEOUT)
+        if transaction.state == State.VOTING:
+            await self.abort(transaction, "not all votes came in time", Cause.PARTICIPANT_TIMEOUT)
 
     async def on_vote(self, vote: Vote) -> None:
         """Commit with the last yes; abort with the first no."""
         transaction = self.transactions.get(vote.gid)
-        if transaction is None or transaction.state != VOTING:
+        if transaction is None or transaction.state != State.VOTING:
             return  # It is decided: a participant that is prepared will be told, or will ask.
         assert transaction.missing, "the last vote decides"
         if not vote.yes:
@@ -246,14 +259,16 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
 
     async def commit(self, transaction: Transaction) -> None:
         """Decide to commit: write the record, then tell the client, then the participants."""
-        transaction.state = DECIDING
+        transaction.state = State.DECIDING
         self.store.put(f"commit/{transaction.gid}", transaction.participants)
-        self.emit(Decided(gid=transaction.gid, decision=COMMIT, participants=transaction.participants), durable=True)
+        self.emit(
+            Decided(gid=transaction.gid, decision=Outcome.COMMIT, participants=transaction.participants), durable=True
+        )
         await self.store.sync("decision")  # The commit point: nobody may hear of the commit before it.
-        transaction.state = COMMITTED
+        transaction.state = State.COMMITTED
         transaction.missing = set(transaction.participants)
         if transaction.request is not None:
-            await self.reply(transaction.request, accounts.done(transaction.request))
+            await self.reply(transaction.request, accounts.success_reply(transaction.request))
         await self.tell_commit(transaction)
 
     async def tell_commit(self, transaction: Transaction) -> None:
@@ -269,7 +284,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         This needs no sync: a record that comes back after a crash is only sent again.
         """
         transaction = self.transactions.get(committed.gid)
-        if transaction is None or transaction.state != COMMITTED:
+        if transaction is None or transaction.state != State.COMMITTED:
             return
         assert transaction.missing, "the record is deleted with the last confirmation"
         transaction.missing.discard(committed.src)
@@ -280,29 +295,31 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
 
     async def abort(self, transaction: Transaction, why: str, cause: str) -> None:
         """Decide to abort: forget the transaction, without a record."""
-        transaction.state = ABORTED
+        transaction.state = State.ABORTED
         del self.transactions[transaction.gid]
         participants = transaction.participants
-        self.emit(Decided(gid=transaction.gid, decision=ABORT, participants=participants, cause=cause))
+        self.emit(Decided(gid=transaction.gid, decision=Outcome.ABORT, participants=participants, cause=cause))
         for participant in participants:
             await self.send(participant, Rollback(gid=transaction.gid))
         if transaction.request is not None:
-            await self.store.sync("seen")  # The client hears that it failed: no late copy may run.
-            await self.reply(transaction.request, Error(code=accounts.code_of(cause), text=why))
+            # `claim_request` has marked the request as seen, and this puts the mark on disk. Otherwise, after a crash,
+            # a duplicate could commit a transfer whose client was told that it failed.
+            await self.store.sync("seen")
+            await self.reply(transaction.request, Error(code=accounts.error_code_of(cause), text=why))
 
     async def on_inquire(self, inquire: Inquire) -> None:
         """Tell a participant in doubt the decision. While the commit record is being written, tell it to wait."""
         transaction = self.transactions.get(inquire.gid)
         if transaction is None:
             outcome = self.presume()
-            self.emit(Presumed(gid=inquire.gid, decision=outcome, cause=COORDINATOR_RECOVERY))
-            await self.reply(inquire, Decision(outcome=outcome))
+            self.emit(Presumed(gid=inquire.gid, decision=outcome, cause=Cause.COORDINATOR_RECOVERY))
         else:
-            await self.reply(inquire, Decision(outcome=COMMIT if transaction.state == COMMITTED else WAIT))
+            outcome = Outcome.COMMIT if transaction.state == State.COMMITTED else Outcome.WAIT
+        await self.reply(inquire, Decision(outcome=outcome))
 
-    def presume(self) -> str:
+    def presume(self) -> Outcome:
         """Return the decision about an unknown transaction: abort, because a commit would have a record."""
-        return ABORT
+        return Outcome.ABORT
 
 
 # The resource manager (the paper's subordinate).
@@ -318,17 +335,17 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
 
     async def start(self) -> None:
         """Open the accounts at the first start. Ask about transactions that a crash left in doubt."""
-        mine = accounts.held_by(self.node_id, self.options, self.placement["resource-manager"])
-        await accounts.open_accounts(self.database, mine)
-        self.preparing: set[str] = set()
-        heuristic = self.store.scan("heuristic/", str)
+        await accounts.open_accounts(self)
+        self.preparing: set[str] = set()  # The gids whose `Prepare` a handler is working on now.
+        rows = self.store.scan("heuristic/", Outcome)
+        operator_decisions = {key.removeprefix("heuristic/"): outcome for key, outcome in rows.items()}
         for gid in self.database.prepared():
-            if f"heuristic/{gid}" in heuristic:  # An operator decided, and a crash came before it was done.
-                await self.commit_or_abort(gid, heuristic[f"heuristic/{gid}"])
+            if gid in operator_decisions:  # A crash came before the decision was carried out.
+                await self.commit_or_abort(gid, operator_decisions[gid])
             else:
-                self.spawn(partial(self.resolve, gid))
-        for key in heuristic:
-            self.spawn(partial(self.resolve, key.removeprefix("heuristic/")))
+                self.spawn(self.resolve, gid)
+        for gid in operator_decisions:  # The manager's decision must still be compared with the operator's.
+            self.spawn(self.resolve, gid)
 
     async def on_prepare(self, prepare: Prepare) -> None:
         """Phase 1: prepare the changes, and vote. A second copy of the same request changes nothing."""
@@ -348,7 +365,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
                 await self.prepare(prepare)
             await self.reply(prepare, Vote(gid=prepare.gid, yes=True))
         except LockTimeout:
-            await self.refuse(prepare, "a row is locked", LOCK_TIMEOUT)
+            await self.refuse(prepare, "a row is locked", Cause.LOCK_TIMEOUT)
         except RpcError as refusal:
             await self.refuse(prepare, refusal.text, cause_of(refusal))
         finally:
@@ -362,7 +379,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
     async def check_covers(self, prepare: Prepare) -> None:
         """Check balances without a write; raises RpcError if one is too low, or LockTimeout."""
         async with self.database.transaction("read") as transaction:
-            await accounts.cover(transaction, prepare.covers)
+            await accounts.require_balances(transaction, prepare.covers)
         self.emit(ReadOnly(gid=prepare.gid))
 
     async def is_in_ledger(self, gid: str) -> bool:
@@ -374,22 +391,23 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         """Change the balances and prepare; raises RpcError or LockTimeout."""
         try:
             async with self.database.transaction("work", prepare.gid) as transaction:
-                await accounts.cover(transaction, prepare.covers)
+                await accounts.require_balances(transaction, prepare.covers)
                 for account, change in sorted(prepare.effects.items()):  # The same order for all: no deadlock.
-                    await accounts.change(transaction, account, change)
+                    await accounts.add_to_balance(transaction, account, change)
                 await transaction.put(f"ledger/{prepare.gid}", prepare.effects)
+                # The database calls `then` with its write, so that the event is reported only if the write happens.
                 record = partial(self.emit, Prepared(gid=prepare.gid, effects=prepare.effects), durable=True)
                 await transaction.prepare(then=record)
         finally:
             if prepare.gid in self.database.prepared():  # Also if only the answer of a database server was lost.
-                self.spawn(partial(self.resolve, prepare.gid))
+                self.spawn(self.resolve, prepare.gid)
 
     async def resolve(self, gid: str) -> None:
         """While in doubt, ask the manager that began the transaction; its name is in the gid.
 
         Ask also after an operator has decided, to find out whether that was right.
         """
-        manager = gid.rsplit("-", 2)[0]
+        manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
         await self.sleep(self.options.inquiry)
         while gid in self.database.prepared() or self.store.get(f"heuristic/{gid}", str) is not None:
             self.emit(Asked(gid=gid))
@@ -397,50 +415,51 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
                 decision = await self.rpc(manager, Inquire(gid=gid), self.options.inquiry, Decision)
             except RpcError:
                 continue  # The rpc has waited already.
-            if decision.outcome == WAIT:
+            if decision.outcome == Outcome.WAIT:
                 await self.sleep(self.options.inquiry)
             else:
                 await self.carry_out(gid, decision.outcome)
 
     async def on_commit(self, commit: Commit) -> None:
         """Phase 2: commit, and confirm it when it is on disk."""
-        await self.carry_out(commit.gid, COMMIT)
+        await self.carry_out(commit.gid, Outcome.COMMIT)
         await self.reply(commit, Committed(gid=commit.gid))
 
     async def on_rollback(self, rollback: Rollback) -> None:
         """Phase 2: roll back what is prepared, if anything is."""
-        await self.carry_out(rollback.gid, ABORT)
+        await self.carry_out(rollback.gid, Outcome.ABORT)
 
-    async def carry_out(self, gid: str, outcome: str) -> None:
+    async def carry_out(self, gid: str, outcome: Outcome) -> None:
         """Carry out the manager's decision; return when it is on disk."""
         await self.report_contradiction(gid, outcome)
         await self.commit_or_abort(gid, outcome)
 
-    async def commit_or_abort(self, gid: str, outcome: str) -> None:
+    async def commit_or_abort(self, gid: str, outcome: Outcome) -> None:
         """Commit or roll back; return when that is on disk.
 
         This asks the database even if the transaction is no longer in doubt: another task may have ended it and still
         wait for the disk. If we confirmed the commit before that, the manager would delete its record. A crash here
         would then leave the transaction in doubt, and it would be aborted.
         """
-        if outcome == COMMIT:
+        if outcome == Outcome.COMMIT:
             record = partial(self.emit, BranchCommitted(gid=gid), durable=True)
             if not await self.database.commit_prepared(gid, then=record):
                 self.emit(Absorbed(gid=gid))
-        else:  # Often there is nothing to roll back: that is no repetition.
+        else:
+            # A participant that voted no also gets `Rollback`. So finding nothing here is no sign of a duplicate.
             await self.database.rollback_prepared(gid, then=partial(self.emit, Aborted(gid=gid), durable=True))
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey `commit` or `abort`: end all transactions in doubt without the manager (a heuristic decision)."""
-        if command not in (COMMIT, ABORT):
+        if command not in (Outcome.COMMIT, Outcome.ABORT):
             return
         for gid in tuple(self.database.prepared()):
             self.store.put(f"heuristic/{gid}", command)
-            self.emit(HeuristicDecision(gid=gid, decision=command, cause=HEURISTIC_DECISION), durable=True)
+            self.emit(HeuristicDecision(gid=gid, decision=command, cause=Cause.HEURISTIC_DECISION), durable=True)
             await self.store.sync("heuristic")
-            await self.commit_or_abort(gid, command)
+            await self.commit_or_abort(gid, Outcome(command))
 
-    async def report_contradiction(self, gid: str, outcome: str) -> None:
+    async def report_contradiction(self, gid: str, outcome: Outcome) -> None:
         """Report a decision that contradicts what an operator decided here: a person must repair the damage.
 
         Only the manager's first answer counts. Once it hears that this node committed, it deletes its record, and would
@@ -456,13 +475,13 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
 
     async def on_audit(self, audit: Audit) -> None:
         """Tell a client the committed balances."""
-        await self.reply(audit, AuditOk(balances=await accounts.balances(self.database)))
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
 
 
 # The pattern: options, checks, and what else a run needs to know.
 
 
-class TwoPhaseCommitOptions(Holdings, frozen=True):
+class TwoPhaseCommitOptions(AccountOptions, frozen=True):
     """The accounts and timeouts of the protocol."""
 
     vote_timeout: Timeout = 0.1
@@ -475,7 +494,7 @@ class TwoPhaseCommitOptions(Holdings, frozen=True):
     """A participant that waits longer for a locked row votes "no". This also ends deadlocks between nodes."""
 
 
-def place(nodes: list[str]) -> Placement:
+def place_roles(nodes: list[str]) -> Placement:
     """Make the first node the transaction manager and the others resource managers. A single node is both."""
     return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
 
@@ -497,7 +516,7 @@ TWO_PHASE_COMMIT = Pattern(
         "refusals-justified",
     ),
     options=TwoPhaseCommitOptions,
-    placement=place,
+    placement=place_roles,
     grace=1.5,
     broken=Variants("chaosctl.patterns.two_phase_commit_broken:BROKEN"),
     states={

@@ -1,7 +1,7 @@
 """Broken variants: common bugs in two-phase commit; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.accounts import COMMIT
+from chaosctl.patterns.accounts import Outcome
 from chaosctl.patterns.two_phase_commit import Commit, ResourceManager, Transaction, TransactionManager
 
 
@@ -22,8 +22,8 @@ class PresumesCommit(TransactionManager):
 
     violates = "atomic-commit"
 
-    def presume(self) -> str:
-        return COMMIT
+    def presume(self) -> Outcome:
+        return Outcome.COMMIT
 
 
 class CommitsAlone(ResourceManager):
@@ -34,7 +34,7 @@ class CommitsAlone(ResourceManager):
     async def resolve(self, gid: str) -> None:
         """Wait for a while, then commit."""
         await self.sleep(self.options.inquiry)
-        await self.carry_out(gid, COMMIT)
+        await self.carry_out(gid, Outcome.COMMIT)
 
 
 class NeverAsks(ResourceManager):

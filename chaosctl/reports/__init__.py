@@ -1,5 +1,12 @@
-"""Render runs and searches for terminals, Markdown, HTML, JSON, JUnit and GitHub Actions.
+"""Render results for terminals, Markdown, HTML, JSON, JUnit and GitHub Actions.
 
-`story`, `evidence` and `summary` decide what a run's report says, and the other modules lay it out. Reports never
-decide a verdict. All untrusted text passes through `chaosctl.text.printable`.
+A result is that of one run, or of a search. A search is a command that makes many runs: `sweep`, `explore`, `compare`
+or `shrink`. Reports only show a verdict, and never decide one.
+
+- `story`, `evidence` and `summary` decide what the report of a run says.
+- `terminal`, `screen`, `markdown`, `junit` and `html` lay that out.
+- Each module named `*_text` describes one search, or one kind of thing such as a fault.
+
+The tested programs write part of the text, so it may contain terminal escapes. All such text passes through
+`chaosctl.text.printable`, which escapes control characters and limits the length.
 """

@@ -1,17 +1,24 @@
 """A comparison with a baseline as text: what got worse, by how much, and what to do next.
 
-A baseline holds the saved results of fixed seeds (`search/baseline.py`). A `Change` is a metric or a seed's verdict
-that differs from it. A regression is a change for the worse that neither the tolerance nor chance explains.
+    ✗ FAIL  crash is worse than its baseline
+      Availability fell from 98 % to 91 %.
+
+A baseline holds the results that an experiment had with several seeds, saved by `--save-baseline`. A comparison runs
+the same seeds with today's code. A change is a metric or a seed's verdict that now differs. A regression is a change
+for the worse that exceeds the experiment's `tolerance`, and that chance does not explain.
+
+`search/baseline.py` decides which changes are regressions, and lists the worst first. This module only words them. The
+Markdown, HTML and JUnit reports reuse the parts of this text.
 """
 
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.history.findings import BaselineComparison, Change
+from chaosctl.history.findings import BaselineChange, BaselineComparison
 from chaosctl.reports.commands import run_command
+from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_metric, join_nonempty
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import PHASES, SLICES, amount, join_nonempty
 from chaosctl.text import align_table, plural, printable, shell_argument
 
 MAX_METRICS = 10
@@ -32,10 +39,10 @@ class Row(NamedTuple):
     difference: str
 
 
-class Step(NamedTuple):
+class NextStep(NamedTuple):
     """A suggested next step: its purpose and the command."""
 
-    aim: str
+    purpose: str
     command: str
 
 
@@ -46,12 +53,12 @@ def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = Fa
     if quiet:
         return headline
 
-    caveats = [f"  {caveat}" for caveat in not_shown(comparison)]
+    caveats = [f"  {caveat}" for caveat in caveats_of(comparison)]
     if not comparison.worse:
-        return "\n".join([headline, *_tolerated(comparison), *caveats])
+        return "\n".join([headline, *_tolerated_lines(comparison), *caveats])
 
-    reason = f"  {what_got_worse(comparison)}"
-    steps = [f"  {step.aim}: {step.command}" for step in next_steps(comparison)]
+    reason = f"  {regression_summary(comparison)}"
+    steps = [f"  {step.purpose}: {step.command}" for step in next_steps(comparison)]
     return "\n".join([headline, reason, "", *table(comparison), *caveats, "", *steps])
 
 
@@ -60,15 +67,19 @@ def title(comparison: BaselineComparison) -> str:
     return f"{printable(comparison.experiment)} is {'worse' if comparison.worse else 'not worse'} than its baseline"
 
 
-def what_got_worse(comparison: BaselineComparison, *, briefly: bool = False) -> str:
-    """Describe the most important regression, and count the others."""
-    main = _main_regression(comparison)
-    metrics = _metric_regressions(comparison)
-    others = sum(change is not main for change in metrics)
+def regression_summary(comparison: BaselineComparison, *, briefly: bool = False) -> str:
+    """Describe the most important regression, and count the metrics that got worse.
 
-    text = _sentence(main)
-    if briefly and others:
-        text += f" {others} other {plural(others, 'metric')} got worse."
+    The count is a total, which matches the table that follows. With `briefly`, for a place without that table, it
+    counts only the other metrics.
+    """
+    main_regression = _main_regression(comparison)
+    metrics = _metric_regressions(comparison)
+    other_count = sum(change is not main_regression for change in metrics)
+
+    text = _regression_sentence(main_regression)
+    if briefly and other_count:
+        text += f" {other_count} other {plural(other_count, 'metric')} got worse."
     elif len(metrics) > 1:
         text += f" In total, {len(metrics)} metrics got worse."
     return text
@@ -83,19 +94,21 @@ def rows(comparison: BaselineComparison) -> list[Row]:
     """Return one row per regressed metric, the worst first."""
     return [
         Row(
-            metric=_name(change),
-            before=_amount(change.before, change.unit),
-            now=_amount(change.now, change.unit),
-            difference=_difference(change),
+            metric=_metric_label(change),
+            before=_format_value(change.before, change.unit),
+            now=_format_value(change.now, change.unit),
+            difference=_format_difference(change),
         )
         for change in _metric_regressions(comparison)[:MAX_METRICS]
     ]
 
 
-def not_shown(comparison: BaselineComparison) -> list[str]:
+def caveats_of(comparison: BaselineComparison) -> list[str]:
     """Return notes on omitted metrics, and on edits to the experiment that were not compared."""
-    more = len(_metric_regressions(comparison)) - MAX_METRICS
-    notes = [f"{more} more {plural(more, 'metric')} got worse: --json shows all."] if more > 0 else []
+    notes = []
+    omitted = len(_metric_regressions(comparison)) - MAX_METRICS
+    if omitted > 0:
+        notes.append(f"{omitted} more {plural(omitted, 'metric')} got worse: --json shows all.")
     if comparison.not_compared:
         keys = ", ".join(comparison.not_compared[:MAX_KEYS])
         if len(comparison.not_compared) > MAX_KEYS:
@@ -107,28 +120,29 @@ def not_shown(comparison: BaselineComparison) -> list[str]:
     return notes
 
 
-def next_steps(comparison: BaselineComparison) -> list[Step]:
+def next_steps(comparison: BaselineComparison) -> list[NextStep]:
     """Return the commands that help to understand the change, or to accept it."""
     change = _main_regression(comparison)
-    repeat = run_command(comparison.file, "--simulate", "--seed", str(change.seed), results=Path(comparison.results))
+    rerun = run_command(comparison.file, "--simulate", "--seed", str(change.seed), results=Path(comparison.results))
     accept = f"chaosctl report --save-baseline {shell_argument(comparison.file)}"
     return [
-        Step(_aim(change), repeat),
-        Step("If you intended this change, save and commit a new baseline", accept),
+        NextStep(_purpose_of_rerun(change), rerun),
+        NextStep("If you intended this change, save and commit a new baseline", accept),
     ]
 
 
-def _aim(change: Change) -> str:
+def _purpose_of_rerun(change: BaselineChange) -> str:
     """Say what the suggested run shows. It may pass although a metric got worse."""
     if change.what == "verdict":
         return "To see this verdict"
     if change.seed_before is None or change.seed_now is None:
-        return f"To see a run with this {_name(change)}"
-    was, now = (_amount(value, change.unit) for value in (change.seed_before, change.seed_now))
-    return f"To see the largest change of {_name(change)} ({was} to {now})"
+        return f"To see a run with this {_metric_label(change)}"
+    before = _format_value(change.seed_before, change.unit)
+    now = _format_value(change.seed_now, change.unit)
+    return f"To see the largest change of {_metric_label(change)} ({before} to {now})"
 
 
-def _main_regression(comparison: BaselineComparison) -> Change:
+def _main_regression(comparison: BaselineComparison) -> BaselineChange:
     """Return the change that a reader should know first: a verdict, availability, or else what changed most."""
     regressions = _regressions(comparison)
     for change in regressions:
@@ -137,43 +151,49 @@ def _main_regression(comparison: BaselineComparison) -> Change:
     return regressions[0]
 
 
-def _metric_regressions(comparison: BaselineComparison) -> list[Change]:
+def _metric_regressions(comparison: BaselineComparison) -> list[BaselineChange]:
     return [change for change in _regressions(comparison) if change.what != "verdict"]
 
 
-def _regressions(comparison: BaselineComparison) -> list[Change]:
-    """Return one regression per metric, preferring that of the whole run to that of a phase or side."""
+def _regressions(comparison: BaselineComparison) -> list[BaselineChange]:
+    """Return one regression per metric, the worst first.
+
+    A metric often gets worse several times over: in the whole run, during the faults, and on one side of a partition.
+    We keep the change of the whole run if there is one, and otherwise the worst.
+    """
     worse = [change for change in comparison.changes if change.is_worse]
-    whole = [change for change in worse if change.phase == "all" and not change.side]
-    chosen: dict[str, Change] = {}
-    for change in whole + worse:
-        chosen.setdefault(change.what, change)
-    return [change for change in worse if chosen[change.what] is change]
+    of_whole_run = [change for change in worse if change.phase == "all" and not change.side]
+    by_metric: dict[str, BaselineChange] = {}
+    for change in of_whole_run + worse:  # The first change of each metric wins.
+        by_metric.setdefault(change.what, change)
+    return [change for change in worse if by_metric[change.what] is change]
 
 
-def _sentence(change: Change) -> str:
+def _regression_sentence(change: BaselineChange) -> str:
     if change.what == "verdict":
         return f"The verdict of seed {change.seed} {printable(change.why)}."
-    name = _name(change).capitalize()
+    name = _metric_label(change).capitalize()
     if change.before is None or change.now is None:
         return f"{name}: {printable(change.why)}."
     verb = "fell" if change.now < change.before else "rose"
-    return f"{name} {verb} from {_amount(change.before, change.unit)} to {_amount(change.now, change.unit)}."
+    before = _format_value(change.before, change.unit)
+    now = _format_value(change.now, change.unit)
+    return f"{name} {verb} from {before} to {now}."
 
 
-def _amount(value: float | None, unit: str) -> str:
+def _format_value(value: float | None, unit: str) -> str:
     """Format a value with three significant digits."""
-    return amount(None if value is None else float(f"{value:.3g}"), unit)
+    return format_metric(None if value is None else float(f"{value:.3g}"), unit)
 
 
-def _name(change: Change) -> str:
+def _metric_label(change: BaselineChange) -> str:
     """Return a label such as "availability (during faults, minority side)"."""
-    phase = "" if change.phase == "all" else PHASES.get(change.phase, change.phase)
-    scope = join_nonempty(", ", phase, SLICES.get(change.side, change.side))
+    phase = "" if change.phase == "all" else PHASE_LABELS.get(change.phase, change.phase)
+    scope = join_nonempty(", ", phase, SLICE_LABELS.get(change.side, change.side))
     return printable(f"{change.what} ({scope})" if scope else change.what)
 
 
-def _difference(change: Change) -> str:
+def _format_difference(change: BaselineChange) -> str:
     """Format a change in percentage points for a share, otherwise in percent of the baseline."""
     if change.before is None or change.now is None:
         return printable(change.why)
@@ -185,18 +205,18 @@ def _difference(change: Change) -> str:
     return f"{100 * difference / abs(change.before):+.3g} %"
 
 
-def _tolerated(comparison: BaselineComparison) -> Iterator[str]:
+def _tolerated_lines(comparison: BaselineComparison) -> Iterator[str]:
     """Yield lines for the changes that are not regressions."""
     if comparison.changes:
         yield "  These metrics changed, but within the tolerance or for the better:"
     for change in comparison.changes[:MAX_METRICS]:
-        text = (
-            printable(change.why)
-            or f"{_amount(change.before, change.unit)} before, {_amount(change.now, change.unit)} now"
-        )
+        if change.why:
+            text = printable(change.why)
+        else:
+            text = f"{_format_value(change.before, change.unit)} before, {_format_value(change.now, change.unit)} now"
         if change.spread:
-            low, high = (_amount(end, change.unit) for end in change.spread)
+            low, high = (_format_value(end, change.unit) for end in change.spread)
             text += f". Chance explains this: the seeds of the baseline gave {low} to {high}"
-        yield f"    {_name(change)}: {text}"
+        yield f"    {_metric_label(change)}: {text}"
     if len(comparison.changes) > MAX_METRICS:
         yield f"    {len(comparison.changes) - MAX_METRICS} more changes: --json shows them."

@@ -1,4 +1,10 @@
-"""The `chaosctl run` commands that reports suggest. They write to the results folder that the user chose."""
+"""Build the `chaosctl run` commands that reports suggest, quoted so that the user can paste them into a shell.
+
+    chaosctl run --simulate results/two-phase-commit-no-retry/shrink/seed-1.toml
+
+If the user chose another results folder than the default, the command has `--results`, so that the new run goes there
+too.
+"""
 
 from pathlib import Path
 
@@ -17,5 +23,8 @@ def run_command(file: str | Path, *options: str, results: Path) -> str:
 
 
 def rerun_command(file: str | Path, *options: str) -> str:
-    """Return the command for an experiment that chaosctl wrote, which is always RESULTS/NAME/FOLDER/FILE."""
+    """Return the command that runs an experiment file which chaosctl wrote, such as the result of `shrink`.
+
+    Such a file is always at RESULTS/EXPERIMENT/FOLDER/FILE, so its path tells which results folder the user chose.
+    """
     return run_command(file, *options, results=Path(file).parent.parent.parent)

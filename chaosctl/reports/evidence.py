@@ -1,9 +1,16 @@
 """Explain a check that did not pass: the expectation, the evidence, the active fault, and the next step.
 
-Checks refer to operations, events, messages and faults by ID. This module looks them up and formats them.
+A check's evidence is a list of findings, each a sentence that refers to operations, events, messages and faults by ID.
+This module looks those rows up and formats them, as plain text for all report formats:
 
-A finding is one `Evidence` of a check. The decisive finding is the last one before the final reads: those only reveal
-damage that was done earlier.
+    expected   At most one node leads each term.
+    evidence   4.500 s  n1 and n2 led term 1
+    fault      partition "split" isolated n1 from 4.000 s to 6.000 s
+    next       chaosctl report --transcript --from 0ms --to 4501ms raft
+
+The lines "fault" and "next" need one moment at which things went wrong. We call it decisive, and take the time of the
+last finding before the final reads. Those are the reads that clients make after the workload has ended. They come when
+no fault is active any more, and only reveal damage that was done earlier.
 """
 
 import inspect
@@ -13,31 +20,36 @@ from operator import attrgetter
 
 import msgspec
 
-from chaosctl.checkers import CHECKS, load
-from chaosctl.checkers.linearizable_evidence import MAX_EXPECTED_ANSWERS
+from chaosctl.checkers import CHECKS, load_check
+from chaosctl.checkers.linearizability.diagnosis import MAX_EXPECTED_ANSWERS
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import CheckResult, Evidence
-from chaosctl.history.folder import StoredRun
-from chaosctl.history.phases import Phases, end_of
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.phases import Phases, end_of_run_ns
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.history.request_flow import failed_request
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.fault_text import affected_nodes, fault_line
-from chaosctl.reports.lost_messages import LostMessage, lost_message, lost_messages
+from chaosctl.reports.formatting import time_text
+from chaosctl.reports.lost_messages import LostMessage, find_lost_update, lost_messages
 from chaosctl.reports.story import run_argument
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import time_text
 from chaosctl.text import printable, printable_json
+from chaosctl.units import NS_PER_MS
 from chaosctl.verdict.result import in_report_order
 
-MAX_STEPS = 7
+MAX_FINDINGS = 7
 """Findings shown per check. verdict.json has all of them."""
 
 MAX_ROWS = 10
 """Log rows of one kind shown per finding."""
 
+MAX_MESSAGE_CHARS = 160
+MAX_MESSAGE_STEPS = 6
+"""A message has a row for being sent, and one for each copy that was delivered or dropped."""
 
-class Step(msgspec.Struct, frozen=True):
+
+class EvidenceLine(msgspec.Struct, frozen=True):
     """One finding: its formatted time (may be empty), a sentence, and the log rows that support it."""
 
     time: str
@@ -52,40 +64,44 @@ class Explanation(msgspec.Struct, frozen=True):
     valid: str
     why: str
     expected: str
-    steps: list[Step]
-    lost: str
+    """What the check demands, or the answers that would have been correct."""
+    findings: list[EvidenceLine]
+    lost_message: str
     """A dropped message that may have caused the failure."""
     fault: str
-    next: str
+    """The faults that were active at the decisive finding."""
+    next_command: str
     """The command that shows more."""
     decisive_ns: int
     """The time of the last finding before the final reads, or 0 if no finding has a time."""
     result: CheckResult
+    """For the drawings of the HTML report."""
 
     def rows(self) -> list[str]:
-        """Return the log rows of all steps, without duplicates."""
-        return list(dict.fromkeys(row for step in self.steps for row in step.rows))
+        """Return the log rows of all findings, without duplicates."""
+        return list(dict.fromkeys(row for finding in self.findings for row in finding.rows))
 
     def lines(self) -> Iterator[str]:
         """Yield everything but the name and the reason as plain lines."""
         if self.expected:
             yield f"expected: {self.expected}"
-        for step in self.steps:
-            yield f"{step.time}  {step.text}".strip()
-        if self.lost:
-            yield f"lost: {self.lost}"
+        for finding in self.findings:
+            yield f"{finding.time}  {finding.text}".strip()
+        if self.lost_message:
+            yield f"lost: {self.lost_message}"
         if self.fault:
             yield f"fault: {self.fault}"
-        if self.next:
-            yield f"next: {self.next}"
+        if self.next_command:
+            yield f"next: {self.next_command}"
 
 
-def evidence(run: StoredRun, symbols: Symbols) -> list[Explanation]:
+def explain_checks(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     """Explain each check that did not pass, the most important first."""
     checks = run.verdict.checks if run.verdict is not None else {}
     failures = {name: check for name, check in checks.items() if check.valid == "fail"}
     failed = in_report_order(failures, run.experiment.expect.violates)
-    names = [*failed, *(name for name, check in checks.items() if check.valid not in ("pass", "fail"))]
+    undecided = [name for name, check in checks.items() if check.valid not in ("pass", "fail")]
+    names = [*failed, *undecided]
     if not names:
         return []
     index = _RowIndex(run, symbols, [finding for name in names for finding in checks[name].evidence])
@@ -94,41 +110,51 @@ def evidence(run: StoredRun, symbols: Symbols) -> list[Explanation]:
 
 def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") -> Explanation:
     findings = check.evidence
-    if all(finding.time_ns is not None for finding in findings):
+    if _all_have_times(findings):
         findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
     has_failed = check.valid == "fail"
-    lost = index.lost(findings) if has_failed else None
-    last_ns = _decisive_ns(run, findings)
-    transcript_end_ns = max(last_ns, lost.sent.time) if lost else last_ns
-    if name == "effects" and (flow := failed_request(run)):  # A request goes on after the client has its answer.
-        fault = fault_line(flow.faults, run.recording.info.nodes, end_of(run.recording))
+    lost = index.lost_update(findings) if has_failed else None
+    decisive_ns = _decisive_ns(run, findings)
+    transcript_end_ns = max(decisive_ns, lost.sent.time) if lost else decisive_ns
+
+    # The check `effects` follows a request through an application. A worker may still process the request long after
+    # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
+    flow = failed_request(run) if name == "effects" else None
+    if flow is not None:
+        fault = fault_line(flow.faults, run.recording.info.nodes, end_of_run_ns(run.recording))
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
     else:
-        fault = _active_faults(run, findings, last_ns, lost.occurrence if lost else None)
+        fault = _active_faults(run, findings, decisive_ns, lost.occurrence if lost else None)
         command = _next_command(run, check, index, transcript_end_ns) if has_failed else ""
+
     return Explanation(
         name=printable(name),
         valid=check.valid,
         why=printable(check.why),
-        expected=_expected(name, check) if has_failed else "",
-        steps=[index.step(finding) for finding in _abridged(findings)],
-        lost=index.lost_text(lost.sent, lost.occurrence) if lost else "",
+        expected=_expectation_text(name, check) if has_failed else "",
+        findings=[index.format_finding(finding) for finding in _abridge(findings)],
+        lost_message=index.describe_loss(lost.sent, lost.occurrence) if lost else "",
         fault=fault,
-        next=command,
-        decisive_ns=last_ns,
+        next_command=command,
+        decisive_ns=decisive_ns,
         result=check,
     )
 
 
-def _abridged(findings: list[Evidence]) -> list[Evidence]:
-    """Keep MAX_STEPS findings. A sequence in time keeps its end, which says more than its middle."""
-    if len(findings) > MAX_STEPS and all(finding.time_ns is not None for finding in findings):
-        return findings[: MAX_STEPS - 2] + findings[-2:]
-    return findings[:MAX_STEPS]
+def _all_have_times(findings: Sequence[Evidence]) -> bool:
+    return all(finding.time_ns is not None for finding in findings)
 
 
-def _expected(name: str, check: CheckResult) -> str:
+def _abridge(findings: list[Evidence]) -> list[Evidence]:
+    """Keep MAX_FINDINGS findings. If they are in order of time, drop some from the middle, so that the end stays."""
+    if len(findings) > MAX_FINDINGS and _all_have_times(findings):
+        return findings[: MAX_FINDINGS - 2] + findings[-2:]
+    return findings[:MAX_FINDINGS]
+
+
+def _expectation_text(name: str, check: CheckResult) -> str:
     """Return the answers that would have been correct, or else the first paragraph of the check's docstring."""
+    # Only a history that is not linearizable has a contradiction: an operation whose answer fits no valid order.
     if check.contradiction and check.contradiction.instead:
         answers = check.contradiction.instead
         text = " or ".join(answers[:MAX_EXPECTED_ANSWERS])
@@ -138,59 +164,61 @@ def _expected(name: str, check: CheckResult) -> str:
 
     if name not in CHECKS:
         return ""
-    docstring = inspect.getdoc(type(load(name))) or ""
+    docstring = inspect.getdoc(type(load_check(name))) or ""
     first_paragraph, _, _ = docstring.partition("\n\n")
     return " ".join(first_paragraph.split())
 
 
 def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
+    """Return the time of the last finding before the final reads, else of the last finding, else 0."""
     times_ns = [finding.time_ns for finding in findings if finding.time_ns is not None]
     before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
     return max(before_final_reads or times_ns, default=0)
 
 
-def _active_faults(run: StoredRun, findings: Sequence[Evidence], last_ns: int, dropped_by: int | None) -> str:
-    """Describe the faults that the findings name, else those active at `last_ns`, else the last one before it.
+def _active_faults(run: StoredRun, findings: Sequence[Evidence], decisive_ns: int, dropped_by: int | None) -> str:
+    """Describe the faults that the findings name, else those active at `decisive_ns`, else the last one before it.
 
     `dropped_by` is the fault occurrence that dropped a relevant message. It counts as named.
     """
     phases = Phases.of(run.recording)
     nodes = run.recording.info.nodes
 
-    named = {number for finding in findings for number in finding.faults}
+    named_occurrences = {number for finding in findings for number in finding.faults}
     if dropped_by is not None:
-        named.add(dropped_by)
-    if named:
-        faults = [fault for fault in phases.occurrences if fault.row.occurrence in named]
+        named_occurrences.add(dropped_by)
+    if named_occurrences:
+        faults = [fault for fault in phases.faults if fault.row.occurrence in named_occurrences]
         return fault_line(faults, nodes, phases.end_ns) if faults else ""
 
-    if not phases.occurrences or not last_ns:
+    if not phases.faults or not decisive_ns:
         return ""
-    begun = [fault for fault in phases.occurrences if fault.start_ns <= last_ns]
-    active = [fault for fault in begun if fault.end_ns >= last_ns]
-    ended_last = sorted(begun, key=attrgetter("end_ns"))[-1:]
+    started = [fault for fault in phases.faults if fault.start_ns <= decisive_ns]
+    active = [fault for fault in started if fault.end_ns >= decisive_ns]
+    ended_last = sorted(started, key=attrgetter("end_ns"))[-1:]
     return fault_line(active or ended_last, nodes, phases.end_ns)
 
 
-def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", last_ns: int) -> str:
-    """Return the command that shows the transcript from the decisive operation to `last_ns`.
+def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", end_ns: int) -> str:
+    """Return the command that shows the transcript, the log of the run, from the decisive operation to `end_ns`.
 
-    For a stale read, the transcript starts at the write that it missed.
+    For a stale read, the transcript starts at the write that it missed. If no finding has a time, `end_ns` is 0. There
+    is then no span to show, so the command opens the HTML report.
     """
-    if not last_ns:
+    if not end_ns:
         return f"chaosctl report --html {run_argument(run)}"
-    timed = [finding for finding in check.evidence if (finding.time_ns or 0) <= last_ns]
-    decisive = max(timed, key=lambda finding: finding.time_ns or 0).operations
+    earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]
+    decisive_operations = max(earlier_findings, key=lambda finding: finding.time_ns or 0).operations
     missed = check.contradiction.missed if check.contradiction else None
-    begin_ns = index.begin_ns(decisive if missed is None else [missed], last_ns)
-    return _transcript_command(run, begin_ns, last_ns)
+    begin_ns = index.first_invocation_ns(decisive_operations if missed is None else [missed], default=end_ns)
+    return _transcript_command(run, begin_ns, end_ns)
 
 
-def _transcript_command(run: StoredRun, begin_ns: int, last_ns: int) -> str:
+def _transcript_command(run: StoredRun, begin_ns: int, end_ns: int) -> str:
     """Return the command that shows a time span, widened to whole milliseconds."""
-    begin_ns = max(0, min(begin_ns, last_ns - 1))
-    from_ms = begin_ns // 1_000_000
-    to_ms = last_ns // 1_000_000 + 1
+    begin_ns = max(0, min(begin_ns, end_ns - 1))
+    from_ms = begin_ns // NS_PER_MS
+    to_ms = end_ns // NS_PER_MS + 1
     return f"chaosctl report --transcript --from {from_ms}ms --to {to_ms}ms {run_argument(run)}"
 
 
@@ -198,47 +226,57 @@ class _RowIndex:
     """Looks up a run's rows by ID. The logs are large, so only events and messages that the findings name are kept."""
 
     def __init__(self, run: StoredRun, symbols: Symbols, findings: list[Evidence]) -> None:
+        self._run = run
         self._symbols = symbols
-        self._operations = {row.index: call for call in calls_of(run.recording) for row in (call.invoked, call.last)}
-        named = {event_id for finding in findings for event_id in finding.events}
-        self._events = {event.id: event for event in run.recording.events if event.id in named} if named else {}
+
+        self._call_by_index: dict[int, Call] = {}
+        for call in calls_of(run.recording):
+            self._call_by_index[call.invoked.index] = call
+            self._call_by_index[call.last.index] = call
+
         self._faults: dict[int, list[FaultRow]] = {}
         for fault in run.recording.faults:
             self._faults.setdefault(fault.occurrence, []).append(fault)
-        self._messages = _message_rows(run, {number for finding in findings for number in finding.messages})
-        self._run = run
 
-    def begin_ns(self, operations: Sequence[int], default: int) -> int:
+        event_ids = {event_id for finding in findings for event_id in finding.events}
+        events = run.recording.events if event_ids else ()
+        self._events = {event.id: event for event in events if event.id in event_ids}
+        self._messages = _message_rows(run, {message_id for finding in findings for message_id in finding.messages})
+
+    def first_invocation_ns(self, operations: Sequence[int], default: int) -> int:
         """Return when the first of these operations was invoked, or `default` if there is none."""
         return min((call.invoked.time for call in self._calls(operations)), default=default)
 
     def _calls(self, indexes: Iterable[int]) -> list[Call]:
         """Return the call of each row in the history. A damaged run may lack some."""
-        return [self._operations[index] for index in indexes if index in self._operations]
+        return [self._call_by_index[index] for index in indexes if index in self._call_by_index]
 
     @cached_property
-    def _lost(self) -> list[LostMessage]:
+    def _lost_messages(self) -> list[LostMessage]:
         return lost_messages(self._run) if self._faults else []
 
-    def lost(self, findings: Sequence[Evidence]) -> LostMessage | None:
+    def lost_update(self, findings: Sequence[Evidence]) -> LostMessage | None:
         """Return a dropped message that carried one of the updates in these findings."""
         calls = self._calls(index for finding in findings for index in finding.operations)
         updates = [call.invoked for call in calls if call.outcome == "ok" and _is_update(call.invoked)]
-        return lost_message(self._lost, updates, calls[-1].last) if updates else None
+        if not updates:
+            return None
+        # We take the last operation of the evidence as the one that noticed that an update was missing.
+        return find_lost_update(self._lost_messages, updates, observer=calls[-1].last)
 
-    def lost_text(self, row: MessageRow, occurrence: int) -> str:
+    def describe_loss(self, row: MessageRow, occurrence: int) -> str:
         faults = self._faults.get(occurrence)
         fault = f'{faults[0].kind} "{faults[0].name}"' if faults else "a fault"
         message = f'"{row.type}" message from {row.process} to {row.dest} at {time_text(row.time)}'
         return printable(f"{message}, dropped by {fault}")
 
-    def step(self, finding: Evidence) -> Step:
+    def format_finding(self, finding: Evidence) -> EvidenceLine:
         """Format a finding and its rows. The time has its own column."""
         # A finding may name both the invocation and the completion of a call.
         calls = {call.invoked.index: call for call in self._calls(finding.operations)}
-        events = [self._events[key] for key in finding.events if key in self._events]
-        messages = [self._messages[key] for key in finding.messages if key in self._messages]
-        faults = [self._faults[key] for key in finding.faults if key in self._faults]
+        events = [self._events[row_id] for row_id in finding.events if row_id in self._events]
+        messages = [self._messages[row_id] for row_id in finding.messages if row_id in self._messages]
+        faults = [self._faults[row_id] for row_id in finding.faults if row_id in self._faults]
 
         rows = _truncate(_operation_text(call, self._symbols) for call in calls.values())
         rows += _truncate(map(_event_text, events))
@@ -246,31 +284,38 @@ class _RowIndex:
         rows += _truncate(map(_fault_text, faults))
 
         time = "" if finding.time_ns is None else time_text(finding.time_ns)
-        return Step(time, printable(finding.untimed_text or finding.text), rows)
+        return EvidenceLine(time, printable(finding.untimed_text or finding.text), rows)
 
     def _message_text(self, rows: list[MessageRow]) -> str:
         sent = next((row for row in rows if row.status == "sent"), None)
         route = ""
         if sent is not None:
             body = bytes(sent.body).decode("utf-8", "replace")
-            route = printable(f" {sent.process} {self._symbols.arrow} {sent.dest} {body}", 160)
-        steps = [f"{row.status} {time_text(row.time)}" + (f" ({row.why})" if row.why else "") for row in rows[:6]]
+            route = printable(f" {sent.process} {self._symbols.arrow} {sent.dest} {body}", MAX_MESSAGE_CHARS)
+
+        steps = []
+        for row in rows[:MAX_MESSAGE_STEPS]:
+            reason = f" ({row.why})" if row.why else ""
+            steps.append(f"{row.status} {time_text(row.time)}{reason}")
         return printable(f"message {rows[0].id}:{route} {', '.join(steps)}")
 
 
 def _is_update(invoked: Operation) -> bool:
-    """Return whether an operation writes a value. Reads have no value, or null in its place."""
+    """Return whether an operation writes a value.
+
+    A read is invoked without a value, or with null where its result will be, as in [key, null].
+    """
     value = invoked.value
     return value is not None and not invoked.final and not (isinstance(value, list) and None in value)
 
 
-def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow]]:
+def _message_rows(run: StoredRun, message_ids: set[int]) -> dict[int, list[MessageRow]]:
     rows: dict[int, list[MessageRow]] = {}
-    if not wanted:
+    if not message_ids:
         return rows
     try:
         for row in run.recording.messages():
-            if row.id in wanted:
+            if row.id in message_ids:
                 rows.setdefault(row.id, []).append(row)
     except BadInput as error:  # A damaged log must not hide the verdict that was reached.
         run.recording.notes.append(str(error.diagnostics[0].what))
@@ -297,7 +342,7 @@ def _answer_text(completed: Operation | None) -> str:
     return f"{text} at {time_text(completed.time)}"
 
 
-def _event_text(event: Event) -> str:
+def _event_text(event: EventRow) -> str:
     fields = ", ".join(f"{key} {printable_json(value)}" for key, value in event.fields.items())
     return printable(f"event {event.id}: {time_text(event.time)} {event.node} {event.event} {fields}")
 
@@ -310,6 +355,7 @@ def _fault_text(rows: list[FaultRow]) -> str:
 
 def _truncate(lines: Iterable[str]) -> list[str]:
     """Keep the first MAX_ROWS lines, and count the rest."""
-    shown = list(lines)
-    more = len(shown) - MAX_ROWS
-    return [*shown[:MAX_ROWS], f"and {more} more"] if more > 0 else shown
+    all_lines = list(lines)
+    if len(all_lines) <= MAX_ROWS:
+        return all_lines
+    return [*all_lines[:MAX_ROWS], f"and {len(all_lines) - MAX_ROWS} more"]

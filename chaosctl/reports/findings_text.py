@@ -1,44 +1,67 @@
-"""Renders the exploration of an application: the verdict, each finding with its messages, and what was not tested."""
+"""Render what `chaosctl explore` found in an application, such as a shop with an API, a database and a worker.
+
+`explore` repeats one request, with a fault at each of its messages in turn. A finding is one bug: a symptom, the faults
+that caused it, and an experiment file that repeats it. This sample is shortened:
+
+    ✗ FAIL  shop-dual-write  (expected pass)
+      "order" happened without "payment". 5 faults caused this.
+      chaosctl tried 53 of 53 faults at 21 messages in 308 s.
+
+    ✗ "order" happened without "payment".
+      Fault: reset at db -> api: answer to COMMIT (INSERT orders) [order]
+
+      api → db       COMMIT (INSERT orders)
+      db → api       answer to COMMIT (INSERT orders)   ✗ connection reset
+
+The report ends with what was not tested. The HTML page reuses the sentences of this text.
+"""
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from textwrap import fill
 
-from chaosctl.checkers.check import count_text
-from chaosctl.history.exploration import Exploration, Finding
+from chaosctl.checkers.evidence import count_text
+from chaosctl.errors import ExitCode
+from chaosctl.history.exploration import ApplicationExploration, Finding
 from chaosctl.reports.commands import rerun_command
+from chaosctl.reports.formatting import Headline, search_headline
 from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import Headline, search_headline
 from chaosctl.text import printable
 
-MAX_OTHER_FAULTS, MAX_GAPS = 3, 8
+# The text lists only this many of each. explore.json has them all.
+MAX_OTHER_FAULTS = 3
+MAX_GAPS = 8
 
 
-def render(exploration: Exploration, folder: Path, symbols: Symbols, width: int) -> str:
+def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, width: int) -> str:
     """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
-    lines = [str(headline(exploration, symbols)), *_indented(summary(exploration), width)]
+    lines = [str(headline(exploration, symbols)), *_wrap_indented(summary(exploration), width)]
     for finding in exploration.findings:
         flow = finding.flow_in(folder)
         lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
-        lines += _indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
+        # The messages below are those of the first fault. `explanation` lists the other faults.
+        lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
         lines += ["", *(f"  {line}" for line in request_lines(flow, symbols)), ""]
-        lines += _indented(explanation(finding), width)
+        lines += _wrap_indented(explanation(finding), width)
         lines.append(f"  Next: {command(finding)}")
+
     lines += ["", "Not tested"]
-    lines += _indented([*_first(exploration.gaps, MAX_GAPS), *exploration.not_tested], width)
+    lines += _wrap_indented([*_truncate(exploration.gaps, MAX_GAPS), *exploration.not_tested], width)
     return "\n".join([*lines, "", printable(str(folder))])
 
 
-def headline(exploration: Exploration, symbols: Symbols) -> Headline:
-    verdict, expected = exploration.verdict, printable(exploration.expected)
-    return search_headline(verdict, exploration.experiment, expected, symbols, is_expected=not exploration.exit_code)
+def headline(exploration: ApplicationExploration, symbols: Symbols) -> Headline:
+    expected = printable(exploration.expected)
+    is_expected = exploration.exit_code == ExitCode.PASSED
+    return search_headline(exploration.verdict, exploration.experiment, expected, symbols, is_expected=is_expected)
 
 
-def summary(exploration: Exploration) -> Iterator[str]:
+def summary(exploration: ApplicationExploration) -> Iterator[str]:
     """Yield the sentences below the headline."""
     yield exploration.why
-    faults, messages = count_text(exploration.planned, "fault"), count_text(exploration.messages, "message")
+    faults = count_text(exploration.planned, "fault")
+    messages = count_text(exploration.messages, "message")
     yield f"chaosctl tried {exploration.tried} of {faults} at {messages} in {exploration.wall_s:.0f} s."
 
 
@@ -50,7 +73,7 @@ def explanation(finding: Finding) -> Iterator[str]:
     yield finding.why
     if others := finding.faults[1:]:
         yield f"The same happened with {count_text(len(others), 'other fault')}:"
-        yield from (f"  {fault}" for fault in _first(others, MAX_OTHER_FAULTS))
+        yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
 
 
 def command(finding: Finding) -> str:
@@ -58,9 +81,12 @@ def command(finding: Finding) -> str:
     return rerun_command(finding.file)
 
 
-def _first(lines: list[str], limit: int) -> list[str]:
-    return lines if len(lines) <= limit + 1 else [*lines[:limit], f"{len(lines) - limit} more in explore.json"]
+def _truncate(lines: list[str], limit: int) -> list[str]:
+    """Keep the first `limit` lines, and replace the rest by a note that counts them."""
+    if len(lines) <= limit + 1:  # The note would take as much room as the one line that it replaces.
+        return lines
+    return [*lines[:limit], f"{len(lines) - limit} more in explore.json"]
 
 
-def _indented(sentences: Iterable[str], width: int) -> list[str]:
+def _wrap_indented(sentences: Iterable[str], width: int) -> list[str]:
     return [fill(printable(text), width, initial_indent="  ", subsequent_indent="    ") for text in sentences]

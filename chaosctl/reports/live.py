@@ -1,4 +1,15 @@
-"""The live display of a run on real processes: nodes, leaders, blocked links, faults and recent availability."""
+"""The live display of a run on real processes, here with n2 as the leader and a partition that isolates n1.
+
+    nodes          ● n1  ▲ n2  ● n3
+    links          n1 ╫ n2 n3
+    operations     210 ok, 29 failed
+    availability   ████████▂__▆▆▆█▆
+    faults         split
+
+`chaosctl run` starts `watch` beside the run if stderr is a terminal. It only reads the state of the `Conductor`, the
+object that drives the run. At the end the display erases itself, so that the report takes its place. Without a
+terminal, `report_slow_start` runs instead.
+"""
 
 import sys
 from collections import deque
@@ -10,9 +21,10 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
+from chaosctl.reports.formatting import SLICE_LABELS
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.words import SLICES
 from chaosctl.runner.conductor import Conductor
+from chaosctl.units import NS_PER_S
 
 FRAME_INTERVAL_S = 0.1
 
@@ -39,23 +51,26 @@ async def watch(conductor: Conductor) -> None:
 async def report_slow_start(conductor: Conductor) -> None:
     """Print a notice if the nodes are slow to start. On a busy machine, a large cluster can take minutes."""
     await trio.sleep(LONG_START_S)
-    if conductor.journal.zero_ns is None:
-        print(f"Still starting: {_waiting(conductor)}.", file=sys.stderr, flush=True)
+    if not conductor.journal.has_begun:
+        print(f"Still starting: {_readiness_text(conductor)}.", file=sys.stderr, flush=True)
 
 
-def links_text(nodes: Sequence[str], cut: set[tuple[str, str]]) -> str:
+def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
     """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
-    sides = _sides(nodes, cut)
+    # The short form is true only if the blocked links are exactly those between the sides, in both directions.
+    sides = _sides(nodes, blocked)
     between_sides = {link for left, right in permutations(sides, 2) for link in product(left, right)}
-    if cut and cut == between_sides:
+    if blocked and blocked == between_sides:
         return " ╫ ".join(" ".join(side) for side in sides)
-    both = [f"{left} ╫ {right}" for left, right in combinations(nodes, 2) if {(left, right), (right, left)} <= cut]
-    one_way = [f"{left} ↛ {right}" for left, right in sorted(cut) if (right, left) not in cut]
-    return ", ".join(both + one_way)
+
+    pairs = combinations(nodes, 2)
+    two_way = [f"{left} ╫ {right}" for left, right in pairs if {(left, right), (right, left)} <= blocked]
+    one_way = [f"{left} ↛ {right}" for left, right in sorted(blocked) if (right, left) not in blocked]
+    return ", ".join(two_way + one_way)
 
 
-def _waiting(conductor: Conductor) -> str:
-    members = conductor.members.members.values()
+def _readiness_text(conductor: Conductor) -> str:
+    members = conductor.members.by_name.values()
     return f"{sum(member.state == 'up' for member in members)} of {len(members)} nodes are ready"
 
 
@@ -66,44 +81,49 @@ class _Screen:
         self._width = width
         self._strip_width = max(10, width - LABEL_COLUMNS)
         self._conductor = conductor
-        self._ended = self._ok = 0
-        self._strip: deque[float | None] = deque(maxlen=MAX_SAMPLES)
+        self._ended_count = 0
+        self._answered_count = 0
+        self._availability_samples: deque[float | None] = deque(maxlen=MAX_SAMPLES)
 
     def sample(self) -> None:
         """Record the availability of the operations that ended since the previous sample."""
         tally = self._conductor.clients.tally
-        ended, ok = sum(tally.outcomes.values()), tally.answered
-        newly_ended, newly_ok = ended - self._ended, ok - self._ok
-        self._ended, self._ok = ended, ok
-        self._strip.append(newly_ok / newly_ended if newly_ended else None)
+        newly_ended = sum(tally.outcomes.values()) - self._ended_count
+        newly_answered = tally.answered - self._answered_count
+        self._ended_count += newly_ended
+        self._answered_count += newly_answered
+        self._availability_samples.append(newly_answered / newly_ended if newly_ended else None)
 
     def draw(self) -> Group:
-        lines = [self._head(), self._nodes(), *self._roles(), self._links()]
-        lines += [self._operations(), self._availability(), self._faults()]
+        lines = [self._head_line(), self._nodes_line(), *self._role_lines(), self._links_line()]
+        lines += [self._operations_line(), self._availability_line(), self._faults_line()]
         for line in lines:
             line.truncate(self._width, overflow="ellipsis")
         return Group(*lines)
 
-    def _head(self) -> Text:
+    def _head_line(self) -> Text:
         name = self._conductor.plan.experiment.name
-        if self._conductor.journal.zero_ns is None:
-            return Text.assemble((name, "bold"), f" starting: {_waiting(self._conductor)}")
-        return Text.assemble((name, "bold"), f"  {self._progress()}")
+        if not self._conductor.journal.has_begun:
+            return Text.assemble((name, "bold"), f" starting: {_readiness_text(self._conductor)}")
+        return Text.assemble((name, "bold"), f"  {self._progress_text()}")
 
-    def _operations(self) -> Text:
+    def _operations_line(self) -> Text:
         outcomes = self._conductor.clients.tally.outcomes
-        counts = ", ".join(f"{count} {SLICES.get(outcome, outcome)}" for outcome, count in outcomes.items())
+        counts = ", ".join(f"{count} {SLICE_LABELS.get(outcome, outcome)}" for outcome, count in outcomes.items())
         return _line("operations", counts or "none")
 
-    def _progress(self) -> str:
-        plan, elapsed_s = self._conductor.plan, self._conductor.journal.now_ns() / 1e9
+    def _progress_text(self) -> str:
+        plan = self._conductor.plan
+        elapsed_s = self._conductor.journal.now_ns() / NS_PER_S
+        # The grace period follows the faults, so that the system can recover. A stepwise run also waits for a recovery
+        # after each single fault, and nobody knows in advance how long that takes.
         recoveries = " plus recoveries" if plan.experiment.stepwise else ""
         return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace:.1f} s{recoveries}"
 
-    def _nodes(self) -> Text:
+    def _nodes_line(self) -> Text:
         line = _line("nodes")
         leaders = self._conductor.members.leaders()
-        for name, member in self._conductor.members.members.items():
+        for name, member in self._conductor.members.by_name.items():
             if member.state == "down":
                 line.append(f"✕ {name}  ", style="red")
             elif member.is_paused:
@@ -114,26 +134,27 @@ class _Screen:
                 line.append(f"● {name}  ")
         return line
 
-    def _roles(self) -> list[Text]:
+    def _role_lines(self) -> list[Text]:
         """Return the line of roles, or none if all nodes have the same."""
         placement = self._conductor.plan.placement
-        if len({frozenset(hosts) for hosts in placement.values()}) < 2:
+        distinct_host_sets = {frozenset(hosts) for hosts in placement.values()}
+        if len(distinct_host_sets) < 2:
             return []
         return [_line("roles", ", ".join(f"{role} {' '.join(hosts)}" for role, hosts in placement.items()))]
 
-    def _links(self) -> Text:
+    def _links_line(self) -> Text:
         nodes = self._conductor.plan.nodes
-        blocked = links_text(nodes, self._conductor.router.network.cut_links(nodes))
-        return _line("links", blocked or "none blocked", style="red" if blocked else "dim")
+        description = links_text(nodes, self._conductor.router.network.cut_links(nodes))
+        return _line("links", description or "none blocked", style="red" if description else "dim")
 
-    def _availability(self) -> Text:
+    def _availability_line(self) -> Text:
         line = _line("availability")
-        for share in list(self._strip)[-self._strip_width :]:
-            line.append(UNICODE.level(share), style=_style(share))
+        for share in list(self._availability_samples)[-self._strip_width :]:
+            line.append(UNICODE.level(share), style=_availability_style(share))
         return line
 
-    def _faults(self) -> Text:
-        active = ", ".join(self._conductor.schedule.active())
+    def _faults_line(self) -> Text:
+        active = ", ".join(self._conductor.schedule.active_names())
         return _line("faults", active or "none", style="red" if active else "dim")
 
 
@@ -141,7 +162,7 @@ def _line(label: str, text: str = "", style: str = "") -> Text:
     return Text(label.ljust(LABEL_COLUMNS) + text, style=style)
 
 
-def _style(availability: float | None) -> str:
+def _availability_style(availability: float | None) -> str:
     if availability is None:
         return "dim"
     if availability >= 1:
@@ -149,10 +170,10 @@ def _style(availability: float | None) -> str:
     return "yellow" if availability > 0 else "red"
 
 
-def _sides(nodes: Sequence[str], cut: set[tuple[str, str]]) -> list[list[str]]:
+def _sides(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> list[list[str]]:
     """Group the nodes that reach the same nodes."""
     sides: dict[frozenset[str], list[str]] = {}
     for node in nodes:
-        reached = frozenset(other for other in nodes if (node, other) not in cut)
+        reached = frozenset(other for other in nodes if (node, other) not in blocked)
         sides.setdefault(reached, []).append(node)
     return list(sides.values())

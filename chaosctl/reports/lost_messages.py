@@ -1,7 +1,10 @@
-"""Find the message behind a failed check: one that carried an update from the evidence, and that a fault dropped.
+"""Find the message behind a failed check: one that carried a write, and that a fault dropped.
 
-The system's protocol is unknown, so this is a heuristic. A message carries an update if its body contains all the
-numbers and strings of the update's value.
+Suppose that a client adds 7 to a set at n1, and a later read at n2 lacks the 7. If a partition dropped a message from
+n1 to n2 with a 7 in its body, the report names that message as the likely cause.
+
+The system's protocol is unknown, so this is a heuristic. We assume that a message carries an update (a write) if its
+body contains all the scalars of the written value. Scalars are the numbers and strings in a JSON value.
 """
 
 from collections.abc import Iterator, Sequence
@@ -10,22 +13,24 @@ from typing import Any, NamedTuple
 import msgspec
 
 from chaosctl.errors import BadInput
-from chaosctl.history.folder import StoredRun
 from chaosctl.history.records import MessageRow, Operation
+from chaosctl.history.stored_run import StoredRun
 
 MAX_DROPPED_MESSAGES = 100_000
 """Later losses are ignored, which bounds memory."""
 
-ENVELOPE = frozenset({"type", "msg_id", "in_reply_to"})
+ENVELOPE_FIELDS = frozenset({"type", "msg_id", "in_reply_to"})
 """Fields that every message has, whatever it is about."""
 
 
 class LostMessage(NamedTuple):
-    """A dropped message: its "sent" row, the scalars in its body, and the occurrence of the fault that dropped it."""
+    """A message that a fault dropped."""
 
     sent: MessageRow
     scalars: set[float | str]
+    """The numbers and strings in its body."""
     occurrence: int
+    """Which application of a fault dropped it (`FaultRow.occurrence`)."""
 
 
 def lost_messages(run: StoredRun) -> list[LostMessage]:
@@ -36,19 +41,24 @@ def lost_messages(run: StoredRun) -> list[LostMessage]:
         return []
 
 
-def lost_message(lost: Sequence[LostMessage], updates: Sequence[Operation], last: Operation) -> LostMessage | None:
-    """Return the earliest lost message that carried one of the updates before the operation `last`.
+def find_lost_update(
+    messages: Sequence[LostMessage], updates: Sequence[Operation], observer: Operation
+) -> LostMessage | None:
+    """Return the earliest lost message that carried one of the updates, or None.
 
-    A message to the node that answered `last` is preferred, because that node lacked the update.
+    `observer` is the operation that revealed the problem, such as a read that lacks a value. Only a message between the
+    update and that operation can explain it. A message to the node that answered `observer` is preferred, because that
+    node lacked the update.
     """
     written = [(update.time, set(_scalars(update.value))) for update in updates]
-    carriers = [
-        message
-        for message in lost
-        for time_ns, values in written
-        if values and values <= message.scalars and time_ns <= message.sent.time <= last.time
-    ]
-    return min(carriers, key=lambda message: (message.sent.dest != last.node, message.sent.time), default=None)
+    carriers = []
+    for message in messages:
+        for written_ns, values in written:
+            if values and values <= message.scalars and written_ns <= message.sent.time <= observer.time:
+                carriers.append(message)
+
+    to_observed_node = [message for message in carriers if message.sent.dest == observer.node]
+    return min(to_observed_node or carriers, key=lambda message: message.sent.time, default=None)
 
 
 def _read_lost_messages(run: StoredRun) -> Iterator[LostMessage]:
@@ -65,7 +75,7 @@ def _read_lost_messages(run: StoredRun) -> Iterator[LostMessage]:
         is_between_nodes = row.process in nodes and row.dest in nodes
         if row.status == "sent" and row.id in fault_by_message and is_between_nodes:
             body = msgspec.json.decode(row.body)
-            payload = [value for key, value in body.items() if key not in ENVELOPE]
+            payload = [value for key, value in body.items() if key not in ENVELOPE_FIELDS]
             yield LostMessage(row, set(_scalars(payload)), fault_by_message[row.id])
 
 

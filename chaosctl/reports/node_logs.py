@@ -1,4 +1,8 @@
-"""Follow the stderr.log of every node during a run, like `tail -f`, prefixing each line with the node's name."""
+"""Follow the stderr.log of every node during a run, like `tail -f`, prefixing each line with the node's name.
+
+`chaosctl run --verbose` starts `follow` beside a run on real processes. The `Conductor` is the object that drives the
+run, and knows where each node keeps its files.
+"""
 
 import sys
 from pathlib import Path
@@ -16,38 +20,43 @@ MAX_READ_BYTES = 1 << 16
 
 async def follow(conductor: Conductor) -> None:
     """Copy new lines to our stderr until cancelled, then poll one last time."""
-    logs = {
-        node: _Log(node, Path(conductor.members.directory(node)).parent / "stderr.log") for node in conductor.plan.nodes
-    }
+    logs = []
+    for node in conductor.plan.nodes:
+        path = Path(conductor.members.directory(node)).parent / "stderr.log"
+        logs.append(_FollowedLog(node, path))
+
     try:
         while True:
             await trio.sleep(POLL_INTERVAL_S)
-            for log in logs.values():
-                log.show_new()
+            for log in logs:
+                log.print_new_lines()
     finally:
-        for log in logs.values():
-            log.show_new()
+        for log in logs:
+            log.print_new_lines()
 
 
-class _Log:
+class _FollowedLog:
     """One node's log file, and the offset up to which it has been printed."""
 
     def __init__(self, node: str, path: Path) -> None:
-        self._node, self._path = node, path
+        self._node = node
+        self._path = path
         self._offset = 0
 
-    def show_new(self) -> None:
+    def print_new_lines(self) -> None:
         """Print the complete lines that are new. A line longer than MAX_READ_BYTES is printed in pieces."""
         try:
             with self._path.open("rb") as log:
                 log.seek(self._offset)
-                new = log.read(MAX_READ_BYTES)
+                chunk = log.read(MAX_READ_BYTES)
         except FileNotFoundError:  # The node has not started yet.
             return
 
-        end = new.rfind(b"\n") + 1
-        if end == 0 and len(new) == MAX_READ_BYTES:  # No later read would reach the newline either.
-            end = len(new)
+        # The node may be in the middle of a line. We stop after the last newline, and read the rest again next time.
+        end = chunk.rfind(b"\n") + 1
+        if end == 0 and len(chunk) == MAX_READ_BYTES:
+            # One line fills the whole chunk. If we waited for its newline, we would read the same chunk for ever.
+            end = len(chunk)
         self._offset += end
-        for line in new[:end].decode("utf-8", "replace").splitlines():
+        for line in chunk[:end].decode("utf-8", "replace").splitlines():
             print(f"{self._node}:", escape_controls(line, keep="\t"), file=sys.stderr)

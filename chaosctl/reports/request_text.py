@@ -1,24 +1,24 @@
-"""The path of one request through an application, as text.
+"""The path of one request through an application, such as a shop with an API, a database and a worker, as text.
 
-    worker → db   INSERT payments
-    worker → db   COMMIT
-    db → worker   answer to COMMIT   ✗ connection reset
-    worker → db   INSERT payments    again
+    api → db       COMMIT (INSERT orders)
+    db → api       answer to COMMIT (INSERT orders)   ✗ connection reset
+    api → client   error
+    client → api   order                              again
 
-The sequence diagram of the HTML page has the same rows, and room for more of them.
+Each step is a message (a `Hop`) or a fault. A message has three columns: its route, its label and a remark.
 
-A step is a message (a `Hop`) or a fault. A long path is cut down to the steps around its anchors: the faults, and the
-commits that happened again. A mark is the remark to the right of a message.
+A long path is cut down to the steps around its anchors. An anchor is a step that may explain a bug: a fault, or a
+commit that happened again. The sequence diagram of the HTML page has the same rows, and room for more of them.
 """
 
 from collections.abc import Sequence
 from itertools import groupby
 from typing import NamedTuple
 
-from chaosctl.history.downtimes import NEVER
-from chaosctl.history.phases import Occurrence
+from chaosctl.history.phases import FaultPeriod
+from chaosctl.history.records import END_OF_TIME
 from chaosctl.history.request_flow import Hop, RequestFlow, Step
-from chaosctl.reports.fault_text import names, timed_clause
+from chaosctl.reports.fault_text import name_nodes, timed_clause
 from chaosctl.reports.symbols import Symbols
 from chaosctl.text import printable
 
@@ -28,10 +28,10 @@ STEPS_PER_ANCHOR = 4
 
 MAX_COLUMNS = 78
 MAX_NAME_CHARS = 12
-MAX_MARK_CHARS = 26
+MAX_REMARK_CHARS = 26
 GAP = "   "
 
-FAULT_MARKS = {"reset": "connection reset", "delay": "delayed", "partition": "blocked", "loss": "lost"}
+FAULT_REMARKS = {"reset": "connection reset", "delay": "delayed", "partition": "blocked", "loss": "lost"}
 
 
 class Note(NamedTuple):
@@ -47,27 +47,33 @@ def request_lines(flow: RequestFlow, symbols: Symbols, limit: int = MAX_STEPS) -
     hops = [row for row in rows if isinstance(row, Hop)]
     if not hops:
         return []
+
+    # The remarks line up in a third column. A label without a remark may reach into it.
     route_width = max(len(_route(hop, symbols)) for hop in hops)
-    room = MAX_COLUMNS - route_width - len(GAP)
-    marked = [hop for hop in hops if mark(hop, symbols)]
-    label_room = room - len(GAP) - max((len(mark(hop, symbols)) for hop in marked), default=0)
-    label_width = max((len(_fitted(hop.label, label_room)) for hop in marked), default=0)
+    remark_width = max(len(remark_on(hop, symbols)) for hop in hops)
+    room_without_remark = MAX_COLUMNS - route_width - len(GAP)
+    room_with_remark = room_without_remark - len(GAP) - remark_width
+    labels_with_remark = [_shorten_label(hop.label, room_with_remark) for hop in hops if remark_on(hop, symbols)]
+    label_width = max(map(len, labels_with_remark), default=0)
 
-    def line(hop: Hop) -> str:
+    def format_hop(hop: Hop) -> str:
         route = _route(hop, symbols).ljust(route_width)
-        if hop in marked:
-            return GAP.join([route, _fitted(hop.label, label_room).ljust(label_width), mark(hop, symbols)])
-        return GAP.join([route, _fitted(hop.label, room)])
+        if remark := remark_on(hop, symbols):
+            return GAP.join([route, _shorten_label(hop.label, room_with_remark).ljust(label_width), remark])
+        return GAP.join([route, _shorten_label(hop.label, room_without_remark)])
 
-    return [line(row) if isinstance(row, Hop) else printable(row.text, MAX_COLUMNS) for row in rows]
+    return [format_hop(row) if isinstance(row, Hop) else printable(row.text, MAX_COLUMNS) for row in rows]
 
 
 def rows_of(flow: RequestFlow, limit: int, symbols: Symbols) -> list[Hop | Note]:
-    """Return about `limit` steps without the routine ones, and a note wherever others are left out."""
+    """Return about `limit` steps, and a note wherever others are left out.
+
+    Routine messages, such as a BEGIN that arrived, tell the reader nothing. They are dropped without a note.
+    """
     steps = [step for step in flow.steps if not (isinstance(step, Hop) and step.is_routine)]
-    shown = _near_anchors(steps, limit)
+    shown_positions = _near_anchors(steps, limit)
     rows: list[Hop | Note] = []
-    for is_shown, positions in groupby(range(len(steps)), key=lambda position: position in shown):
+    for is_shown, positions in groupby(range(len(steps)), key=lambda position: position in shown_positions):
         group = [steps[position] for position in positions]
         if is_shown or len(group) == 1:  # A note would take as much room as one step.
             rows += [step if isinstance(step, Hop) else _fault_note(step, symbols) for step in group]
@@ -76,21 +82,24 @@ def rows_of(flow: RequestFlow, limit: int, symbols: Symbols) -> list[Hop | Note]
     return rows
 
 
-def mark(hop: Hop, symbols: Symbols) -> str:
-    """Return what a fault did to a message, or "again", or nothing."""
+def remark_on(hop: Hop, symbols: Symbols) -> str:
+    """Return the text to the right of a message: what a fault did to it, or "again", or nothing."""
     if hop.fault is None and hop.is_lost:
         return "did not arrive"
     if hop.fault is None:
         return "again" if hop.is_repeated else ""
     kind = hop.fault.kind
-    what = f"{names(hop.fault.targets)} crashed" if kind == "crash" else FAULT_MARKS.get(kind, kind)
-    return printable(f"{symbols.verdicts['fail']} {what}", MAX_MARK_CHARS)
+    effect = f"{name_nodes(hop.fault.targets)} crashed" if kind == "crash" else FAULT_REMARKS.get(kind, kind)
+    return printable(f"{symbols.verdicts['fail']} {effect}", MAX_REMARK_CHARS)
 
 
 def _near_anchors(steps: Sequence[Step], limit: int) -> set[int]:
     """Return the positions of the steps closest to the first faults and repeated commits, or else to the end."""
     anchors = [position for position, step in enumerate(steps) if _is_anchor(step)]
-    anchors = anchors[: limit // STEPS_PER_ANCHOR] or [len(steps)]
+    # With a limit of 12 steps and 4 for each anchor, there is room for the first 3 anchors.
+    anchors = anchors[: limit // STEPS_PER_ANCHOR]
+    if not anchors:
+        anchors = [len(steps)]
 
     def distance(position: int) -> int:
         return min(abs(position - anchor) for anchor in anchors)
@@ -99,15 +108,15 @@ def _near_anchors(steps: Sequence[Step], limit: int) -> set[int]:
 
 
 def _is_anchor(step: Step) -> bool:
-    return isinstance(step, Occurrence) or step.fault is not None or (step.is_repeated and step.commits)
+    return isinstance(step, FaultPeriod) or step.fault is not None or (step.is_repeated and step.commits)
 
 
-def _fault_note(fault: Occurrence, symbols: Symbols) -> Note:
-    return Note(f"{symbols.verdicts['fail']} {timed_clause(fault, nodes=(), end_ns=NEVER)}", is_fault=True)
+def _fault_note(fault: FaultPeriod, symbols: Symbols) -> Note:
+    return Note(f"{symbols.verdicts['fail']} {timed_clause(fault, nodes=(), end_ns=END_OF_TIME)}", is_fault=True)
 
 
-def _fitted(label: str, columns: int) -> str:
-    """Shorten a label. "COMMIT (INSERT payments)" first loses its writes, which have their own lines."""
+def _shorten_label(label: str, columns: int) -> str:
+    """Shorten a label. "COMMIT (INSERT payments)" first becomes "COMMIT", because the INSERT has its own line."""
     return printable(label if len(label) <= columns else label.partition(" (")[0], columns)
 
 

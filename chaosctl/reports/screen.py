@@ -1,7 +1,16 @@
 """What `chaosctl run` prints: as much of a report as fits one screen, so that the verdict stays visible.
 
+    ✓ PASS  raft-election-leader-crash  (as expected)
+      11 of 11 checks passed. 1 of 1 threshold met.
+      Tested: raft-election, 5 nodes, simulation, seed 1
+      ...
+      Next: chaosctl report raft-election-leader-crash
+
 Each section has several versions, from the whole text to a few lines. The most important section gets its longest
 version that fits, then the next one, and so on. `chaosctl report` shows everything.
+
+A run may also be compared with a baseline, the saved results of earlier runs. If the verdict is as expected but the
+results got worse, the screen shows only that regression. After several experiments, a summary lists their verdicts.
 """
 
 import math
@@ -14,8 +23,8 @@ from rich.segment import Segment
 from rich.text import Text
 
 from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import StoredRun
 from chaosctl.history.request_flow import failed_request
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, summary, terminal
 from chaosctl.reports.request_text import MAX_STEPS, STEPS_PER_ANCHOR
 from chaosctl.reports.steps import StepRow
@@ -23,21 +32,21 @@ from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.text import plural, printable
 
-ROWS = 23
+SCREEN_ROWS = 23
 """A terminal has 24 rows, and the next prompt takes one."""
 
 MAX_NOTE_ROWS = 4
 """A long list of problems or of faults that were not tried must leave room for the rest."""
 
 
-class Outcome(NamedTuple):
+class ExperimentSummary(NamedTuple):
     """One experiment in the summary of several."""
 
     headline: Text
     is_expected: bool
 
     @classmethod
-    def of(cls, run: StoredRun, symbols: Symbols) -> "Outcome":
+    def of(cls, run: StoredRun, symbols: Symbols) -> "ExperimentSummary":
         """Return the verdict of a run, or its regression if the verdict is as expected."""
         story = story_of(run)
         if run.baseline is not None and run.is_worse and story.is_expected:
@@ -45,15 +54,16 @@ class Outcome(NamedTuple):
         return cls(terminal.headline(story, symbols), story.is_expected)
 
     @classmethod
-    def without_run(cls, name: str, why: str) -> "Outcome":
+    def without_run(cls, name: str, why: str) -> "ExperimentSummary":
         """Return the outcome of an experiment that could not run."""
-        label = ("! NO VERDICT", terminal.STYLES["broken"])
+        label = ("! NO VERDICT", terminal.VERDICT_STYLES["broken"])
         return cls(Text.assemble(label, printable(f"  {name}  ({why})")), is_expected=False)
 
 
 def render(run: StoredRun, console: Console) -> None:
-    """Print a run and its comparison with a baseline in at most ROWS rows."""
-    symbols, width = symbols_for(console.encoding), min(console.width, terminal.MAX_TEXT_COLUMNS)
+    """Print a run and its comparison with a baseline in at most SCREEN_ROWS rows."""
+    symbols = symbols_for(console.encoding)
+    width = min(console.width, terminal.MAX_TEXT_COLUMNS)
     if run.baseline is not None and run.is_worse and run.verdict is not None and run.verdict.as_expected:
         sections = _regression_sections(run.baseline, symbols, width)
     else:
@@ -61,28 +71,29 @@ def render(run: StoredRun, console: Console) -> None:
     _print_fitted(list(sections), console)
 
 
-def render_summary(outcomes: Sequence[Outcome], console: Console) -> None:
+def render_summary(summaries: Sequence[ExperimentSummary], console: Console) -> None:
     """Print a line for each experiment, the unexpected results first, and then their number."""
-    lines = [outcome.headline for outcome in sorted(outcomes, key=lambda outcome: outcome.is_expected)]
-    expected = sum(outcome.is_expected for outcome in outcomes)
-    total = f"{len(outcomes)} experiments: {expected} as expected, {len(outcomes) - expected} not as expected."
+    lines = [experiment.headline for experiment in sorted(summaries, key=lambda experiment: experiment.is_expected)]
+    expected_count = sum(experiment.is_expected for experiment in summaries)
+    unexpected_count = len(summaries) - expected_count
+    total = f"{len(summaries)} experiments: {expected_count} as expected, {unexpected_count} not as expected."
     sections = [
-        _Section(_Rank.VERDICT, [Text("Summary", style="bold")]),
-        _Section(_Rank.REASONS, _beginnings(lines)),
-        _Section(_Rank.VERDICT, [Text(total, style="bold")]),
+        _Section(_Priority.VERDICT, [Text("Summary", style="bold")]),
+        _Section(_Priority.REASONS, _truncated_versions(lines)),
+        _Section(_Priority.VERDICT, [Text(total, style="bold")]),
     ]
     _print_fitted(sections, console)
 
 
-class _Rank(IntEnum):
-    """The order in which sections get room."""
+class _Priority(IntEnum):
+    """The order in which sections get room. It does not affect the order in which they are printed."""
 
     VERDICT = auto()
-    NEXT = auto()
+    NEXT = auto()  # The command that shows more. It comes early, because it leads to all that is left out.
     TESTED = auto()
     REASONS = auto()
     CAVEATS = auto()
-    REQUEST = auto()
+    REQUEST = auto()  # The messages of a request that went wrong.
     METRICS = auto()
     FAULTS = auto()
     DESCRIPTION = auto()
@@ -91,29 +102,32 @@ class _Rank(IntEnum):
 class _Section(NamedTuple):
     """A part of the screen. `versions` begins with the longest. If none fits, the section is left out."""
 
-    rank: _Rank
+    priority: _Priority
     versions: Sequence[RenderableType]
 
 
 def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Section]:
-    story = story_of(run, view="")
-    yield _Section(_Rank.VERDICT, [terminal.headline(story, symbols)])
-    yield _Section(_Rank.REASONS, _sentences(story.reasons, width))
-    yield _Section(_Rank.TESTED, [terminal.indented(f"Tested: {story.tested}", width)])
+    story = story_of(run, report_option="")
+    yield _Section(_Priority.VERDICT, [terminal.headline(story, symbols)])
+    yield _Section(_Priority.REASONS, _sentence_versions(story.reasons, width))
+    yield _Section(_Priority.TESTED, [terminal.paragraph_of(f"Tested: {story.tested}", width)])
+
     if flow := failed_request(run):
+        # Each version shows one message less, down to the few that are needed to understand a single fault.
         limits = range(MAX_STEPS, STEPS_PER_ANCHOR - 1, -1)
-        yield _Section(_Rank.REQUEST, [terminal.request(flow, symbols, width, limit) for limit in limits])
-    for rank, paragraph in ((_Rank.DESCRIPTION, story.description), (_Rank.FAULTS, story.happened)):
+        yield _Section(_Priority.REQUEST, [terminal.request_block(flow, symbols, width, limit) for limit in limits])
+    for priority, paragraph in ((_Priority.DESCRIPTION, story.description), (_Priority.FAULTS, story.narrative)):
         if paragraph:
-            yield _Section(rank, [Group("", terminal.indented(paragraph, width))])
+            yield _Section(priority, [Group("", terminal.paragraph_of(paragraph, width))])
     if story.steps:
-        yield _Section(_Rank.FAULTS, list(_last_steps(story.steps)))
-    problems = [f"! {problem}" for problem in summary.problems(run) if problem not in story.reasons]
+        yield _Section(_Priority.FAULTS, list(_step_table_versions(story.steps)))
+
+    problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
     for notes in (story.not_tried, problems):
-        yield _Section(_Rank.CAVEATS, _sentences(notes, width, MAX_NOTE_ROWS))
+        yield _Section(_Priority.CAVEATS, _sentence_versions(notes, width, MAX_NOTE_ROWS))
     if story.metrics:
-        yield _Section(_Rank.METRICS, [Group("", terminal.highlights_table(story, width))])
-    yield _Section(_Rank.NEXT, [terminal.unbroken(f"  Next: {story.next_command}")])
+        yield _Section(_Priority.METRICS, [Group("", terminal.highlights_table(story, width))])
+    yield _Section(_Priority.NEXT, [terminal.unwrapped_line(f"  Next: {story.next_command}")])
     if run.baseline is not None:
         yield from _baseline_sections(run.baseline, symbols, width)
 
@@ -121,25 +135,29 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
 def _regression_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
     yield from _baseline_sections(comparison, symbols, width)
     table = [Text(line) for line in baseline_text.table(comparison)]
-    yield _Section(_Rank.METRICS, [Group("", version, "") for version in _beginnings(table)])
+    yield _Section(_Priority.METRICS, [Group("", version, "") for version in _truncated_versions(table)])
     for step in baseline_text.next_steps(comparison):
-        yield _Section(_Rank.NEXT, [terminal.unbroken(f"  {step.aim}: {step.command}")])
+        yield _Section(_Priority.NEXT, [terminal.unwrapped_line(f"  {step.purpose}: {step.command}")])
 
 
 def _baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
-    yield _Section(_Rank.VERDICT, [_baseline_headline(comparison, symbols)])
+    yield _Section(_Priority.VERDICT, [_baseline_headline(comparison, symbols)])
     if comparison.worse:
-        yield _Section(_Rank.REASONS, _sentences([baseline_text.what_got_worse(comparison)], width))
-    yield _Section(_Rank.CAVEATS, _sentences(baseline_text.not_shown(comparison), width))
+        yield _Section(_Priority.REASONS, _sentence_versions([baseline_text.regression_summary(comparison)], width))
+    yield _Section(_Priority.CAVEATS, _sentence_versions(baseline_text.caveats_of(comparison), width))
 
 
 def _baseline_headline(comparison: BaselineComparison, symbols: Symbols) -> Text:
-    style = terminal.STYLES["fail" if comparison.worse else "pass"]
+    style = terminal.VERDICT_STYLES["fail" if comparison.worse else "pass"]
     return Text(baseline_text.render(comparison, symbols, quiet=True), style=style)
 
 
-def _last_steps(steps: Sequence[StepRow]) -> Iterator[RenderableType]:
-    """Yield ever shorter fault tables. They keep the end, because a run stops where the system does not recover."""
+def _step_table_versions(steps: Sequence[StepRow]) -> Iterator[RenderableType]:
+    """Yield ever shorter tables of the faults of a run that applied them one at a time.
+
+    Each version drops one more row from the top. Such a run stops at the first fault from which the system does not
+    recover, so the last rows matter most.
+    """
     headings, *rows = steps
     yield Group("", terminal.steps_table(steps))
     for count in range(1, len(rows)):
@@ -147,30 +165,33 @@ def _last_steps(steps: Sequence[StepRow]) -> Iterator[RenderableType]:
         yield Group("", terminal.steps_table([headings, left_out, *rows[count:]]))
 
 
-def _sentences(sentences: Sequence[str], width: int, limit: int = ROWS) -> list[RenderableType]:
-    lines = [line for sentence in sentences for line in terminal.wrapped(sentence, width - 2).splitlines()]
-    return _beginnings([Text(f"  {line}") for line in lines], limit)
+def _sentence_versions(sentences: Sequence[str], width: int, limit: int = SCREEN_ROWS) -> list[RenderableType]:
+    lines = [line for sentence in sentences for line in terminal.wrap_text(sentence, width - 2).splitlines()]
+    return _truncated_versions([Text(f"  {line}") for line in lines], limit)
 
 
-def _beginnings(lines: Sequence[Text], limit: int = ROWS) -> list[RenderableType]:
+def _truncated_versions(lines: Sequence[Text], limit: int = SCREEN_ROWS) -> list[RenderableType]:
     """Return ever shorter versions of at most `limit` lines. Each says how much it leaves out."""
     versions: list[RenderableType] = [Group(*lines)] if len(lines) <= limit else []
     for count in reversed(range(1, min(len(lines), limit))):
-        more = len(lines) - count
-        versions.append(Group(*lines[:count], Text(f"  ... {more} more {plural(more, 'line')}", style="dim")))
+        omitted = len(lines) - count
+        versions.append(Group(*lines[:count], Text(f"  ... {omitted} more {plural(omitted, 'line')}", style="dim")))
     return versions
 
 
 def _print_fitted(sections: Sequence[_Section], console: Console) -> None:
-    chosen: dict[int, RenderableType] = {}
-    room = ROWS
-    for position, section in sorted(enumerate(sections), key=lambda entry: entry[1].rank):
+    """Give each section its longest version that still fits, by priority. Then print them in their own order."""
+    version_by_position: dict[int, RenderableType] = {}
+    rows_left = SCREEN_ROWS
+    by_priority = sorted(enumerate(sections), key=lambda numbered: numbered[1].priority)
+    for position, section in by_priority:
         for version in section.versions:
-            if (height := _height(version, console)) <= room:
-                chosen[position] = version
-                room -= height
+            height = _height(version, console)
+            if height <= rows_left:
+                version_by_position[position] = version
+                rows_left -= height
                 break
-    console.print(Group(*(chosen[position] for position in sorted(chosen))), crop=False)
+    console.print(Group(*(version_by_position[position] for position in sorted(version_by_position))), crop=False)
 
 
 def _height(content: RenderableType, console: Console) -> int:

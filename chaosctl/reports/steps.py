@@ -1,7 +1,11 @@
 """The fault table of a stepwise run, which applies one fault at a time and waits for the system to recover.
 
-fault      at      clients saw        afterwards
-crash n1   2.0 s   31 ok, 4 failed    recovered within 1.2 s
+Each row says what the clients saw from the start of a fault until the recovery:
+
+    fault      at      clients saw        afterwards
+    crash n1   2.0 s   31 ok, 4 failed    recovered within 1.2 s
+
+Below the table, `untested_notes` says which faults and operations the run left out, and why.
 """
 
 from collections import Counter, defaultdict
@@ -9,12 +13,13 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import NEVER
 from chaosctl.history.event_types.runner import NotRecovered, NotTried, StepEnded, UnlabelledTraffic
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import END_OF_TIME
 from chaosctl.metrics.demand import demand_of
 from chaosctl.text import printable
+from chaosctl.units import NS_PER_S
 
 
 class StepRow(NamedTuple):
@@ -26,61 +31,78 @@ class StepRow(NamedTuple):
     recovery: str
 
 
-RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
-"""What a client can see, in display order."""
+CLIENT_RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
+"""What a client can see, in display order.
+
+"refused" is a proper answer that says no, by a rule of the application. "late" is an answer after the timeout. A
+"failed" operation had no effect, and of an "indeterminate" one the client cannot know that.
+"""
 
 HEADINGS = StepRow("fault", "at", "clients saw", "afterwards")
 
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
     """Yield a row for each fault that had an effect."""
-    ends = {event.fault: event for event in events_of(recording, StepEnded)}
-    if not ends:
+    step_ends = {event.fault: event for event in events_of(recording, StepEnded)}
+    if not step_ends:
         return
-    demand, ineffective = demand_of(recording), _without_traffic(recording)
+
+    # The demand has the operations that count for availability. `charged_at` is normally when one was scheduled. If it
+    # was under way when a fault began, and suffered from it, it counts from the start of that fault.
+    demand = demand_of(recording)
+    ineffective = _faults_without_traffic(recording)
     unreadable_ns = _unreadable_since_ns(recording)
-    for fault in demand.phases.occurrences:
-        end = ends.get(fault.row.name)
-        if end is None or fault.row.name in ineffective:
+    for fault in demand.phases.faults:
+        step_end = step_ends.get(fault.row.name)
+        if step_end is None or fault.row.name in ineffective:
             continue
-        calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < end.time]
+        calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < step_end.time]
         yield StepRow(
             fault=printable(fault.row.name),
-            at=f"{fault.start_ns / 1e9:.1f} s",
+            at=f"{fault.start_ns / NS_PER_S:.1f} s",
             clients=_results_text(calls),
-            recovery=_recovery_text(end, fault.end_ns, unreadable_ns),
+            recovery=_recovery_text(step_end, fault.end_ns, unreadable_ns),
         )
 
 
-def not_tried(recording: Recording) -> Iterator[str]:
+def untested_notes(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each reason why faults, operations or traffic were left out."""
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)
-    for name in _without_traffic(recording):
+    for name in _faults_without_traffic(recording):
         faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
     for why, faults in faults_by_reason.items():
         yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
+
     for traffic in events_of(recording, UnlabelledTraffic):
         yield printable(f"Not seen: {traffic.why}")
     if steps := events_of(recording, StepEnded):
-        for f in steps[0].held_back:
-            yield printable(f"Not tried: {f} during faults. Availability there is that of the other operations.")
+        # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
+        for operation in steps[0].held_back:
+            note = f"Not tried: {operation} during faults. Availability there is that of the other operations."
+            yield printable(note)
 
 
-def _recovery_text(end: StepEnded, fault_end_ns: int, unreadable_ns: int) -> str:
-    waited = f"{(end.time - fault_end_ns) / 1e9:.1f} s"
-    if not end.has_recovered:
+def _recovery_text(step_end: StepEnded, fault_end_ns: int, unreadable_ns: int) -> str:
+    waited = f"{(step_end.time - fault_end_ns) / NS_PER_S:.1f} s"
+    if not step_end.has_recovered:
         return f"not recovered after {waited}"
-    return "old data stayed unreadable" if unreadable_ns <= end.time else f"recovered within {waited}"
+    if unreadable_ns <= step_end.time:
+        return "old data stayed unreadable"
+    return f"recovered within {waited}"
 
 
 def _unreadable_since_ns(recording: Recording) -> int:
-    """Return since when some read failed every time, up to and including the final reads; otherwise NEVER.
+    """Return since when some read failed every time until the end of the run, or END_OF_TIME if none did.
 
-    The runner goes on to the next fault once new data is served. Only the end shows that old data never came back.
+    The runner considers a system recovered once it serves new data, and goes on to the next fault. But the fault may
+    have made old data unreadable for good. That shows only in the final reads, which clients make at the end of the
+    run. We look back from there to find when the failures began, so that the table does not claim a recovery after
+    that.
     """
     nodes = {gap.node for outage in events_of(recording, NotRecovered) for gap in outage.unserved}
+    # For each request (node, operation, argument), the calls that went unanswered since it last got an answer.
     failures: defaultdict[tuple[str, str, str], list[Call]] = defaultdict(list)
     for call in calls_of(recording):
         request = call.invoked.node, call.invoked.f, repr(call.invoked.value)
@@ -90,10 +112,10 @@ def _unreadable_since_ns(recording: Recording) -> int:
             failures[request].append(call)
 
     failed_to_the_end = [calls for calls in failures.values() if calls[-1].invoked.final]
-    return min((calls[0].invoked.time for calls in failed_to_the_end), default=NEVER)
+    return min((calls[0].invoked.time for calls in failed_to_the_end), default=END_OF_TIME)
 
 
-def _without_traffic(recording: Recording) -> list[str]:
+def _faults_without_traffic(recording: Recording) -> list[str]:
     """Return the names of the faults that met no traffic."""
     return [row.name for row in recording.faults if recording.info.is_stepwise and row.met_no_traffic]
 
@@ -102,13 +124,13 @@ def _results_text(calls: list[Call]) -> str:
     """Count calls by their result: "31 ok, 4 failed"."""
     if not calls:
         return "no operation"
-    counts = Counter(map(_result, calls))
-    return ", ".join(f"{counts[result]} {result}" for result in RESULTS if counts[result])
+    counts = Counter(map(_client_result, calls))
+    return ", ".join(f"{counts[result]} {result}" for result in CLIENT_RESULTS if counts[result])
 
 
-def _result(call: Call) -> str:
+def _client_result(call: Call) -> str:
     if not call.is_answered:
         return "failed" if call.outcome == "fail" else "indeterminate"
-    if not call.in_time:
+    if not call.is_in_time:
         return "late"
     return "ok" if call.outcome == "ok" else "refused"

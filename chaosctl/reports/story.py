@@ -1,162 +1,167 @@
-"""The opening of every run report: verdict, reasons, system under test, summary, key metrics, and next step.
+"""The opening of every run report: verdict, reasons, system under test, narrative, key metrics, and next step.
+
+    ✗ FAIL  two-three  (expected pass)
+      linearizable: n4 returned 3 for key 1, but no valid order of the operations allows 3.
+      Tested: split-brain (rule none), 5 nodes, simulation, seed 1
 
 It is derived here once, as plain text. The terminal, HTML and Markdown reports only lay it out.
 
-A metric can be limited to a phase (before, during or after the faults), and to the majority or minority side of a
-partition. A run is disturbed if a busy machine changed its timing.
+An experiment file states which verdict it expects. One that demonstrates a bug expects "fail", and may name the checks
+that must fail (`violates`). So the opening gives both the verdict and whether it was expected.
 """
 
-from collections import Counter
 from collections.abc import Iterator
 
 import msgspec
 
 from chaosctl.experiment.subject import system_text
-from chaosctl.history.findings import Findings, ThresholdResult
-from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
-from chaosctl.history.records import NOT_SENT
-from chaosctl.metrics import depends_on_time
-from chaosctl.metrics.demand import demand_of
-from chaosctl.reports.causes import causes
+from chaosctl.history.findings import ThresholdResult, VerdictDocument
+from chaosctl.history.folder import EXPERIMENT_FILE, LATEST_LINK
+from chaosctl.history.stored_run import StoredRun
+from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
-from chaosctl.reports.run_summary import happened, value_of
-from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
-from chaosctl.reports.words import as_expected, bounds, brief, join_nonempty, time_text
+from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
+from chaosctl.reports.highlights import Highlight, highlights_of, unit_of
+from chaosctl.reports.narrative import narrate_run
+from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
 from chaosctl.text import plural, printable, shell_argument
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
-
-MAX_METRICS = 4
-"""Metrics that the opening shows."""
 
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
 
 
-class Highlight(msgspec.Struct, frozen=True):
-    """One metric of the opening: its name, its value, and what to compare it with."""
-
-    name: str
-    value: str
-    note: str = ""
-
-
 class Story(msgspec.Struct, frozen=True):
-    """The opening. `word` is pass, fail, unknown or broken; `reasons` are sentences, the most important first."""
+    """The opening of one report. All text is printable, but not yet escaped for HTML or Markdown."""
 
-    word: str
+    verdict: str
+    """One of pass, fail and unknown, or "broken" if the run did not finish."""
     name: str
     expectation: str
+    """Such as "as expected" or "expected pass"."""
     is_expected: bool
     reasons: tuple[str, ...]
+    """Sentences that explain the verdict, the most important first."""
     tested: str
+    """The system, the runtime and the seed."""
     description: str
-    happened: str
+    """The first paragraph of the description in the experiment file."""
+    narrative: str
+    """What the faults did. Empty if `steps` shows that."""
     steps: tuple[StepRow, ...]
-    """The faults of a stepwise run below a row of headings; empty for other runs."""
+    """For a stepwise run, which applies one fault at a time: headings, then a row per fault. Otherwise empty."""
     not_tried: tuple[str, ...]
+    """Sentences about the faults and operations that the run left out."""
     metrics: tuple[Highlight, ...]
     next_command: str
 
     @property
     def next_intro(self) -> str:
         """The words before `next_command`."""
-        return "the evidence below, or " if self.word == "fail" else ""
+        return "the evidence below, or " if self.verdict == "fail" else ""
 
     @property
     def tone(self) -> str:
         """Return how to colour the verdict: an expected failure is neither good nor bad, an unexpected pass is bad."""
         if self.is_expected:
-            return "pass" if self.word == "pass" else "expected"
-        return "unknown" if self.word == "unknown" else "fail"
+            return "pass" if self.verdict == "pass" else "expected"
+        return "unknown" if self.verdict == "unknown" else "fail"
 
     @property
     def label(self) -> str:
         """Return the verdict as headings show it."""
-        return "NO VERDICT" if self.word == "broken" else printable(self.word.upper())
+        return "NO VERDICT" if self.verdict == "broken" else printable(self.verdict.upper())
 
 
-def story_of(run: StoredRun, view: str = "--html") -> Story:
-    """Return the opening of a run's report; `view` is the option of `chaosctl report` that shows more of it."""
-    findings, steps = run.verdict, tuple(step_rows(run.recording))
+def story_of(run: StoredRun, report_option: str = "--html") -> Story:
+    """Return the opening of a run's report. The next step is `chaosctl report` with `report_option`."""
+    verdict = run.verdict
+    steps = tuple(step_rows(run.recording))
     return Story(
-        word=findings.verdict if findings is not None else "broken",
+        verdict=verdict.verdict if verdict is not None else "broken",
         name=printable(run.recording.info.experiment),
-        expectation=_expectation(findings),
-        is_expected=findings is not None and findings.as_expected,
+        expectation=_expectation(verdict),
+        is_expected=verdict is not None and verdict.as_expected,
         reasons=tuple(_reasons(run)),
-        tested=_tested(run),
+        tested=_tested_text(run),
         description=_first_paragraph(run.experiment.description),
-        happened="" if steps else happened(run),
+        narrative="" if steps else narrate_run(run),
         steps=(HEADINGS, *steps) if steps else (),
-        not_tried=tuple(not_tried(run.recording)),
-        metrics=tuple(_highlights(run)),
-        next_command=_next_command(run, view),
+        not_tried=tuple(untested_notes(run.recording)),
+        metrics=tuple(highlights_of(run)),
+        next_command=_next_command(run, report_option),
     )
 
 
 def run_argument(run: StoredRun) -> str:
     """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
     experiment = run.folder.parent
-    if (experiment / LATEST).resolve() != run.folder.resolve():
+    if (experiment / LATEST_LINK).resolve() != run.folder.resolve():
         return shell_argument(run.folder)
     return shell_argument(experiment.name if experiment.parent == DEFAULT_RESULTS else experiment)
 
 
-def _expectation(findings: Findings | None) -> str:
+def _expectation(verdict: VerdictDocument | None) -> str:
     """Return how the verdict compares with what the experiment expects."""
-    if findings is None:
+    if verdict is None:
         return "not finished"
-    if findings.as_expected:
-        return as_expected(findings.verdict)
-    return "not as expected" if findings.verdict == findings.expected else f"expected {printable(findings.expected)}"
+    if verdict.as_expected:
+        return as_expected_note(verdict.verdict)
+    # The verdict can be the expected one and still be wrong: the run failed, but not in the checks that must fail.
+    return "not as expected" if verdict.verdict == verdict.expected else f"expected {printable(verdict.expected)}"
 
 
 def _reasons(run: StoredRun) -> Iterator[str]:
     """Yield the reasons for the verdict, the most important first."""
-    findings = run.verdict
-    if findings is None:
+    verdict = run.verdict
+    if verdict is None:
         yield from map(printable, run.recording.notes)
         return
 
     must_fail = run.experiment.expect.violates
-    failed = {name: check for name, check in findings.checks.items() if check.valid == "fail"}
-    yield from _missing_failures(findings, [name for name in must_fail if name not in failed])
+    failed = {name: check for name, check in verdict.checks.items() if check.valid == "fail"}
+    yield from _missing_failures(verdict, [name for name in must_fail if name not in failed])
 
-    match findings.verdict:
+    match verdict.verdict:
         case "fail":
-            yield from _failures(run, in_report_order(failed, must_fail))
+            yield from _why_failed(run, in_report_order(failed, must_fail))
         case "unknown":
-            yield from _why_unknown(findings)
+            yield from _why_unknown(verdict)
         case _:
-            yield _passed(findings)
-    yield from map(printable, causes(run))
+            yield _pass_summary(verdict)
+    yield from map(printable, likely_causes(run))
 
-    is_mentioned = findings.why_cites_disturbance or findings.disturbance in findings.reasons[:MAX_REASONS]
-    if findings.disturbance and not is_mentioned:
-        yield printable(f"Metrics are disturbed: they describe this machine. {findings.disturbance}")
+    # A run is disturbed if a busy machine changed its timing. The reader must learn that, but only once.
+    is_mentioned = verdict.why_cites_disturbance or verdict.disturbance in verdict.reasons[:MAX_REASONS]
+    if verdict.disturbance and not is_mentioned:
+        yield printable(f"Metrics are disturbed: they describe this machine. {verdict.disturbance}")
 
 
-def _missing_failures(findings: Findings, not_failed: list[str]) -> Iterator[str]:
-    """Say that the experiment expects a failure which did not happen. `not_failed` are the checks that it names."""
-    passed = [name for name in not_failed if findings.checks[name].valid == "pass"]
-    if findings.expected == "fail" and (passed or findings.verdict == "pass"):
+def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterator[str]:
+    """Say that the experiment expects a failure which did not happen.
+
+    `not_failed` has the checks that must fail, but passed or stayed unknown. An unknown check is mentioned only if the
+    run failed for another reason. Otherwise the reasons for the unknown verdict explain it.
+    """
+    passed = [name for name in not_failed if verdict.checks[name].valid == "pass"]
+    if verdict.expected == "fail" and (passed or verdict.verdict == "pass"):
         subject = ", ".join(passed) or "A check"
         yield printable(f"{subject} should have failed, but did not.")
-    elif findings.verdict == "fail" and not_failed:
+    elif verdict.verdict == "fail" and not_failed:
         name = not_failed[0]
-        yield printable(f"{name} should have failed too: {findings.checks[name].why}")
+        yield printable(f"{name} should have failed too: {verdict.checks[name].why}")
 
 
-def _why_unknown(findings: Findings) -> Iterator[str]:
-    reasons = findings.reasons or [findings.why]
+def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:
+    reasons = verdict.reasons or [verdict.why]
     yield from map(printable, reasons[:MAX_REASONS])
     more = len(reasons) - MAX_REASONS
     if more > 0:
         yield f"{more} more {plural(more, 'reason')} in verdict.json."
 
 
-def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
+def _why_failed(run: StoredRun, failed: list[str]) -> Iterator[str]:
     """Explain the first failed check or threshold, and name the others."""
     assert run.verdict is not None, "only a verdict fails"
     unmet = [threshold for threshold in run.verdict.thresholds if threshold.valid == "fail"]
@@ -172,49 +177,52 @@ def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
 
 
 def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
-    unit = _unit(run, threshold.metric)
-    value = "no value" if threshold.value is None else brief(threshold.value, unit)
-    allowed = bounds(threshold.min, threshold.max, unit)
+    unit = unit_of(run, threshold.metric)
+    value = "no value" if threshold.value is None else format_rounded(threshold.value, unit)
+    allowed = format_bounds(threshold.min, threshold.max, unit)
     return printable(f"{threshold.metric} was {value}, but the threshold is {allowed}.")
 
 
-def _passed(findings: Findings) -> str:
+def _pass_summary(verdict: VerdictDocument) -> str:
     sentences = []
-    if checks := findings.checks.values():
+    if checks := verdict.checks.values():
         passed = sum(check.valid == "pass" for check in checks)
         sentences.append(f"{passed} of {len(checks)} {plural(len(checks), 'check')} passed.")
-    if thresholds := findings.thresholds:
+    if thresholds := verdict.thresholds:
         met = sum(threshold.valid == "pass" for threshold in thresholds)
         sentences.append(f"{met} of {len(thresholds)} {plural(len(thresholds), 'threshold')} met.")
     return " ".join(sentences)
 
 
-def _tested(run: StoredRun) -> str:
+def _tested_text(run: StoredRun) -> str:
     """Return "split-brain (rule none), 5 nodes, simulation, seed 1"."""
-    seed = run.about.get("seed", "?")
-    return printable(join_nonempty(", ", _system(run), _runtime(run), f"seed {seed}"))
+    seed = run.metadata.get("seed", "?")
+    return printable(join_nonempty(", ", _system_text(run), _runtime_text(run), f"seed {seed}"))
 
 
-def _system(run: StoredRun) -> str:
+def _system_text(run: StoredRun) -> str:
     """Name the system under test with its options and size. A known server also gets its version."""
-    info, system = run.recording.info, run.experiment.system
-    subject, options = info.pattern or system.yours, system.options
+    info = run.recording.info
+    system = run.experiment.system
+    subject = info.pattern or system.subject_text
+    options = system.options
     if system.service is not None and system.service.kind:
-        versions = run.about.get("versions")
+        versions = run.metadata.get("versions")
         version = versions.get("system", "") if isinstance(versions, dict) else ""
-        subject, options = f"{subject} {version}".rstrip(), system.service.options
+        subject = f"{subject} {version}".rstrip()
+        options = system.service.options
     return system_text(subject, system.broken, options, len(info.nodes))
 
 
-def _runtime(run: StoredRun) -> str:
+def _runtime_text(run: StoredRun) -> str:
     """Return "simulation", or "real processes over packets, 4 times slower than real time"."""
-    text = str(run.about.get("runtime", ""))
+    text = str(run.metadata.get("runtime", ""))
     if text == "processes":
         text = "real processes"
-    mechanism = run.about.get("mechanism")
-    if mechanism in ("streams", "packets"):
+    mechanism = run.metadata.get("mechanism")
+    if mechanism in ("streams", "packets"):  # How chaosctl intercepted the traffic of a real server.
         text += f" over {mechanism}"
-    slowdown = float(run.about.get("slowdown") or 1)
+    slowdown = float(run.metadata.get("slowdown") or 1)
     if slowdown > 1:
         text += f", {slowdown:g} times slower than real time"
     return text
@@ -224,141 +232,15 @@ def _first_paragraph(text: str) -> str:
     return printable(" ".join(text.strip().partition("\n\n")[0].split()))
 
 
-def _highlights(run: StoredRun) -> list[Highlight]:
-    """Return the key metrics: availability, those with a threshold, and those in the experiment's `highlight`."""
-    thresholds = run.verdict.thresholds if run.verdict else []
-    for_whole_run = {threshold.metric: threshold for threshold in thresholds if not _scope(threshold)}
+def _next_command(run: StoredRun, report_option: str) -> str:
+    """Return the command that shows more of the report, or that repeats the run more slowly.
 
-    candidates = [
-        _highlight(run, "availability", for_whole_run.get("availability")),
-        _not_sent(run),
-        _stable_latency(run),
-    ]
-    scoped = [threshold for threshold in thresholds if _scope(threshold) and not _is_by_phase(threshold)]
-    candidates += [_highlight(run, threshold.metric, threshold) for threshold in scoped]
-    names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
-    candidates += [_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
-
-    measured = [highlight for highlight in candidates if highlight is not None]
-    return measured[:MAX_METRICS]
-
-
-def _highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
-    """Format a metric with its threshold, if it has one. Return None if it has no value."""
-    unit = _unit(run, name)
-    notes = []
-    if threshold is not None:
-        number, is_lower_bound = threshold.value, threshold.is_lower_bound
-        notes.append(f"threshold{_scope(threshold)}: {bounds(threshold.min, threshold.max, unit)}")
-    elif (measured := value_of(run, name)) is not None:
-        number, is_lower_bound = measured.value, measured.is_lower_bound
-        if name == "availability":
-            notes.append("of 1 operation" if measured.samples == 1 else _by_phase(run) or _start(run))
-    else:
-        return None
-    if number is None:
-        return None
-    if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
-        notes.insert(0, "disturbed," if any(notes) else "disturbed")
-    prefix = ">= " if is_lower_bound else ""
-    return Highlight(printable(name), prefix + brief(number, unit), printable(" ".join(notes)))
-
-
-def _not_sent(run: StoredRun) -> Highlight | None:
-    """Return how many operations were due but not sent, with the most frequent reason."""
-    errors = [row.error for row in run.recording.operations if row.error]
-    reasons = Counter(str(error[-1]) for error in errors if error[0] == NOT_SENT)
-    if not reasons:
-        return None
-    reason, _count = reasons.most_common(1)[0]
-    return Highlight("not sent", str(reasons.total()), printable(f"counted as unavailable: {reason}"))
-
-
-def _stable_latency(run: StoredRun) -> Highlight | None:
-    """Return how long elements took to appear in all reads, which is Maelstrom's measure for broadcast."""
-    check = run.verdict.checks.get("set-full") if run.verdict else None
-    if run.recording.info.pattern or check is None or "stable_ms_p50" not in check.counts:
-        return None
-    median, longest = (check.counts[f"stable_ms_{name}"] for name in ("p50", "max"))
-    return Highlight(
-        "stable-latency", f"{median} ms", f"median time until all reads have an element; at most {longest} ms"
-    )
-
-
-def _scope(threshold: ThresholdResult) -> str:
-    """Describe a threshold's scope, such as " on the minority side during faults". Empty for the whole run."""
-    subject = threshold.f or threshold.type
-    what = f" for {subject}" if subject else ""
-    side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
-    where = f" on {side}" if side else ""
-    when = {"before": " before faults", "faults": " during faults", "after": " after faults"}.get(threshold.phase, "")
-    return what + where + when
-
-
-def _is_by_phase(threshold: ThresholdResult) -> bool:
-    """Return whether a threshold is shown in the availability line, next to its phase or side."""
-    return (
-        threshold.metric == "availability" and not threshold.f and threshold.side in (None, "", "majority", "minority")
-    )
-
-
-def _by_phase(run: StoredRun) -> str:
-    """Describe availability by phase, or by side if there was a partition. Return "" if there is only one value."""
-    majority = _availability(run, "majority side", "faults", side="majority")
-    minority = _availability(run, "minority side", "faults", side="minority")
-    if majority and minority:
-        return f"during faults: {majority}, {minority}"
-
-    phases = [
-        _availability(run, "before", "before"),
-        _availability(run, "during faults", "faults"),
-        _availability(run, "after", "after"),
-    ]
-    measured = [text for text in phases if text]
-    return ", ".join(measured) if len(measured) > 1 else ""
-
-
-def _availability(run: StoredRun, label: str, phase: str, side: str = "") -> str:
-    """Return "after 98.2 % (threshold: at least 95 %)", or "" if that availability was not measured."""
-    share = value_of(run, "availability", phase, side)
-    if share is None or share.value is None:
-        return ""
-
-    required = _required_availability(run, phase, side)
-    if side and not required:  # A side exists only during faults, so its threshold needs no phase.
-        required = _required_availability(run, "all", side)
-    start = _start(run) if phase == "before" else ""
-    remarks = join_nonempty(", ", start, required)
-
-    text = f"{label} {brief(share.value, 'share')}"
-    return f"{text} ({remarks})" if remarks else text
-
-
-def _required_availability(run: StoredRun, phase: str, side: str) -> str:
-    """Describe the last threshold for exactly this phase and side, or return ""."""
-    thresholds = run.verdict.thresholds if run.verdict else []
-    for threshold in reversed(thresholds):
-        if _is_by_phase(threshold) and threshold.phase == phase and (threshold.side or "") == side:
-            return f"threshold: {bounds(threshold.min, threshold.max, 'share')}"
-    return ""
-
-
-def _start(run: StoredRun) -> str:
-    """Return from when availability counts, if operations failed while the system started."""
-    started_ns = demand_of(run.recording).started_ns
-    return f"ready at {time_text(started_ns)}" if started_ns else ""
-
-
-def _unit(run: StoredRun, metric: str) -> str:
-    measured = run.metrics.get(metric) if run.metrics else None
-    return measured.unit if measured is not None else ""
-
-
-def _next_command(run: StoredRun, view: str) -> str:
-    """Return the command that repeats a disturbed run more slowly, or else shows more of the report."""
+    If a busy machine left the verdict unknown, the report has nothing more to show. A slower run needs less of the
+    machine, and may reach a verdict.
+    """
     if run.verdict is not None and run.verdict.verdict == "unknown":
         factor = slowdown_advised(run.recording)
         if factor:
-            return rerun_command(run.folder / EXPERIMENT, "--slowdown", f"{factor:g}")
-    command = f"chaosctl report {view}" if view else "chaosctl report"
+            return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
+    command = f"chaosctl report {report_option}" if report_option else "chaosctl report"
     return f"{command} {run_argument(run)}"

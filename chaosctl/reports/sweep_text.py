@@ -1,7 +1,20 @@
-"""Render a sweep's document as text: the verdict and failure rate, the failures, and the spread of the metrics.
+"""Render the result of `chaosctl sweep`, which runs one experiment with many seeds.
 
-A sweep runs one experiment with many seeds. With `--swarm`, each seed also draws its own faults and options. Metrics
-are keyed by name, phase and slice, such as "availability/faults/majority".
+    ✓ PASS  raft-election-leader-crash  (as expected)
+      0 of 3 seeds failed. The failure rate is below 63 % (95 % confidence).
+      Median run: 1 fault, 147 lost messages, 2 new leaders
+
+    metrics                         min           p5       median          p95          max
+    availability                87.55 %      87.55 %      87.86 %      88.23 %      88.23 %
+
+Seeds that did not pass are listed above the metrics, grouped by their reason. A seed is "broken" if an error ended its
+run, and has "died" if it crashed the worker process that ran it. With `--swarm`, each seed also draws its own faults
+and options.
+
+Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
+majority side of a partition. The phase "all" is the whole run.
+
+This module also renders a sweep's progress line, and the result of `--check-determinism`, which runs each seed twice.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -11,9 +24,9 @@ from typing import Any
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.measurements import MetricKey
 from chaosctl.history.search_documents import SeedGroup, SweepDocument
-from chaosctl.reports.compare_text import COMMON, SPECIFIC
+from chaosctl.reports.compare_text import CLIENT_METRICS, INTERNAL_METRICS
+from chaosctl.reports.formatting import Headline, format_metric, search_headline
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import Headline, amount, search_headline
 from chaosctl.text import plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
@@ -36,33 +49,34 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     return "\n".join(
         [
             str(headline(document, symbols)),
-            *(f"  {line}" for line in [*summary(document), tested(document), *coverage(document)]),
-            *_groups(document, width),
-            *_reasons("seeds that could not be run", document["broken"], width),
+            *(f"  {line}" for line in [*summary(document), tested_line(document), *coverage(document)]),
+            *_failure_lines(document, width),
+            *_reason_lines("seeds that could not be run", document["broken"], width),
             *_worker_crashes(document["died"], width),
-            *_reasons("unknown", document["unknown"], width),
+            *_reason_lines("unknown", document["unknown"], width),
             *_metrics_table(document["metrics"], width),
         ]
     )
 
 
-def determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
+def render_determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
     """Return the report of `--check-determinism`: how many seeds were repeatable, and the first difference."""
-    differ, name = document["differ"], printable(document["experiment"])
-    if differ:
-        word = "fail"
+    differences = document["differ"]
+    name = printable(document["experiment"])
+    if differences:
+        verdict = "fail"
     elif document["seeds"]:
-        word = "pass"
+        verdict = "pass"
     else:
-        word = "unknown"
+        verdict = "unknown"
 
-    same = f"{document['seeds'] - len(differ):,} of {document['seeds']:,} seeds gave the same result twice"
-    lines = [f"{symbols.verdicts[word]} {word.upper()}  {name}: {same}"]
-    if differ:
-        first = differ[0]
+    agreement = f"{document['seeds'] - len(differences):,} of {document['seeds']:,} seeds gave the same result twice"
+    lines = [f"{symbols.verdicts[verdict]} {verdict.upper()}  {name}: {agreement}"]
+    if differences:
+        first = differences[0]
         lines.append(f"  seed {first['seed']} first differs in {printable(first['place'])}")
         lines += [f"    {title:<7} {printable(first[title], width - 12)}" for title in ("before", "first", "second")]
-        lines.append(f"  seeds that differ: {', '.join(str(entry['seed']) for entry in differ[:MAX_SEEDS])}")
+        lines.append(f"  seeds that differ: {', '.join(str(entry['seed']) for entry in differences[:MAX_SEEDS])}")
     return "\n".join(lines)
 
 
@@ -73,33 +87,37 @@ def progress_line(experiment: str, counts: Mapping[str, int], seeds_per_s: float
 
 
 def headline(document: SweepDocument, symbols: Symbols) -> Headline:
-    verdict, is_expected = _overall_verdict(document), document["as_expected"]
+    verdict = _overall_verdict(document)
+    is_expected = document["as_expected"]
     return search_headline(verdict, document["experiment"], document["expected"], symbols, is_expected=is_expected)
 
 
 def summary(document: SweepDocument) -> Iterator[str]:
     """Yield the sentences below the headline: the failure rate, and any reasons for an unknown verdict."""
-    below = document["rate_below"]
-    bound = "" if below is None else f" The failure rate is below {_percent(below)} (95 % confidence)."
+    failures = f"{document['failed']:,} of {document['seeds']:,} seeds failed."
     if document["rate_between"]:
-        low, high = map(_percent, document["rate_between"])
-        bound = f" The failure rate is between {low} and {high} (95 % confidence)."
-    yield f"{document['failed']:,} of {document['seeds']:,} seeds failed.{bound}"
+        low, high = map(_format_rate, document["rate_between"])
+        yield f"{failures} The failure rate is between {low} and {high} (95 % confidence)."
+    elif document["rate_below"] is not None:
+        yield f"{failures} The failure rate is below {_format_rate(document['rate_below'])} (95 % confidence)."
+    else:
+        yield failures
+
     for reason in document["unknown_reasons"]:
         yield f"No verdict: {printable(reason)}."
     if document["is_interrupted"]:
         yield "Interrupted. To resume, run the same command again."
 
 
-def tested(document: SweepDocument) -> str:
+def tested_line(document: SweepDocument) -> str:
     """Name the system under test, the runtime and the seeds."""
     seeds = f"seeds from {document['first_seed']}"
     if document["swarm"]:
         seeds += " with random faults"
     if document["earlier"]:
-        seeds += f", {document['earlier']:,} of them earlier"
+        seeds += f", {document['earlier']:,} of them earlier"  # This sweep resumed an interrupted one.
     speed = document["seeds_per_s"]
-    if speed is not None and speed >= 0.1:
+    if speed is not None and speed >= 0.1:  # One decimal cannot show less.
         seeds += f", {speed:,.1f} seeds per second"
     return f"Tested: {printable(document['system'])}, {document['runtime']}, {seeds}"
 
@@ -111,23 +129,31 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         yield f"Each seed chose: {printable('; '.join(choices))}"
     elif document["choices"]:
         yield "The table [swarm] of the file had no effect. It needs --swarm."
+
     medians = document["medians"]
-    if medians["hit"] is None:
+    if medians["hit"] is None:  # No seed finished.
         return
+    # "hit" counts the faults that had an effect.
     nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
-    counts = [f"{count:g} {plural(count, noun)}" for key, noun in nouns.items() if (count := medians[key])]
+    counts = []
+    for key, noun in nouns.items():
+        if median := medians[key]:
+            counts.append(f"{median:g} {plural(median, noun)}")
     yield f"Median run: {', '.join(counts) or 'no fault'}"
-    never = [printable(name) for name, event in document["sometimes"].items() if not event["seeds"]]
-    if never and document["swarm"]:
-        yield f"Never happened: {', '.join(never)}"
+
+    # A protocol names rare events that should happen in some seeds. If one never did, the sweep has not tested it.
+    missing_events = [printable(name) for name, event in document["sometimes"].items() if not event["seeds"]]
+    if missing_events and document["swarm"]:
+        yield f"Never happened: {', '.join(missing_events)}"
 
 
 def main_metrics(metrics: Collection[str]) -> list[str]:
     """Select the whole-run keys of the default metrics, in display order."""
-    return [name for metric in COMMON + SPECIFIC if (name := f"{metric}/all") in metrics]
+    keys = [f"{metric}/all" for metric in CLIENT_METRICS + INTERNAL_METRICS]
+    return [key for key in keys if key in metrics]
 
 
-def is_shown(name: str) -> bool:
+def is_shown_in_html(name: str) -> bool:
     """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
     key = MetricKey.parse(name)
     if key.phase != "all":
@@ -137,7 +163,7 @@ def is_shown(name: str) -> bool:
     return not key.slices
 
 
-def label(name: str) -> str:
+def metric_label(name: str) -> str:
     """Turn a key such as "availability/faults/majority" into a row label."""
     key = MetricKey.parse(name)
     phase = [] if key.phase == "all" else [key.phase]
@@ -152,7 +178,7 @@ def _overall_verdict(document: SweepDocument) -> str:
     return "unknown" if document["unknown_reasons"] or not document["passed"] else "pass"
 
 
-def _groups(document: SweepDocument, width: int) -> Iterator[str]:
+def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
     for group in document["groups"]:
         seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
@@ -162,7 +188,7 @@ def _groups(document: SweepDocument, width: int) -> Iterator[str]:
             yield f"  next   chaosctl report {shell_argument(group['run'])}"
 
 
-def _reasons(title: str, reasons: list[SeedGroup], width: int) -> Iterator[str]:
+def _reason_lines(title: str, reasons: list[SeedGroup], width: int) -> Iterator[str]:
     if reasons:
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
     for reason in reasons[:MAX_REASONS]:
@@ -181,10 +207,10 @@ def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
 
 def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iterator[str]:
     """Yield a table of the main metrics. Each entry of `metrics` has a "unit" and a value for each of QUANTILES."""
-    shown = main_metrics(metrics)
-    if not shown:
+    keys = main_metrics(metrics)
+    if not keys:
         return
-    label_width = max(len("metrics"), *(len(label(name)) for name in shown))
+    label_width = max(len("metrics"), *(len(metric_label(name)) for name in keys))
     is_narrow = label_width + CELL_WIDTH * len(QUANTILES) > width
     quantiles = NARROW_QUANTILES if is_narrow else QUANTILES
     cell_width = NARROW_CELL_WIDTH if is_narrow else CELL_WIDTH
@@ -194,15 +220,20 @@ def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iter
 
     yield ""
     yield line("metrics", quantiles)
-    for name in shown:
+    for name in keys:
         metric = metrics[name]
-        yield line(label(name), [amount(metric[quantile], metric["unit"]) for quantile in quantiles])
+        yield line(metric_label(name), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
 
-    more = sum(name.endswith("/all") for name in metrics) - len(shown)
-    if more:
-        yield f"{more} more metrics: --json or --html"
+    omitted = sum(map(_is_for_whole_run, metrics)) - len(keys)
+    if omitted:
+        yield f"{omitted} more metrics: --json or --html"
 
 
-def _percent(share: float) -> str:
+def _is_for_whole_run(name: str) -> bool:
+    key = MetricKey.parse(name)
+    return key.phase == "all" and not key.slices
+
+
+def _format_rate(share: float) -> str:
     digits = 2 if share < 0.995 else 3  # With two digits, 100 would be 1e+02.
     return f"{100 * share:.{digits}g} %"

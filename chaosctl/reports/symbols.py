@@ -1,4 +1,11 @@
-"""The characters that text reports draw with, in Unicode and in an ASCII fallback."""
+"""The characters that text reports draw with, in Unicode and in an ASCII fallback.
+
+    UNICODE   ✓ ✗   ··██▂__▆██   n1────══
+    ASCII     + x   ..##2008##   n1----==
+
+These are two verdicts, availability over time, and a leader's row. Availability is the share of operations that were
+answered in time.
+"""
 
 from dataclasses import dataclass
 
@@ -8,36 +15,47 @@ class Symbols:
     """A character set for verdicts and timelines."""
 
     verdicts: dict[str, str]
+    """The sign for pass, fail and unknown."""
     levels: str
     """Availability, from just above 0 up to 100 %."""
-    none: str
+    outage: str
     """No operation succeeded."""
-    nothing: str
+    idle: str
     """No operation was due."""
-    held: str
+    fault: str
     """A fault is active."""
-    leads: str
-    several_lead: str
+    one_leader: str
+    """Exactly one node leads."""
+    several_leaders: str
+    """Several nodes believe that they lead."""
     rule: str
+    """A horizontal line."""
     arrow: str
+    """Points from a sender to a receiver, or from a request to its answer."""
 
     def level(self, share: float | None) -> str:
-        """Return the symbol for an availability. The highest level is reserved for exactly 100 %."""
+        """Return the symbol for an availability from 0 to 1. `share` is None if the clients had nothing to send.
+
+        The highest level is reserved for exactly 100 %, so that a single failed operation stays visible.
+        """
         if share is None:
-            return self.nothing
+            return self.idle
         if share <= 0:
-            return self.none
-        return self.levels[-1] if share >= 1 else self.levels[int(share * (len(self.levels) - 1))]
+            return self.outage
+        if share >= 1:
+            return self.levels[-1]
+        partial_levels = self.levels[:-1]
+        return partial_levels[int(share * len(partial_levels))]
 
 
 UNICODE = Symbols(
     verdicts={"pass": "✓", "fail": "✗", "unknown": "?"},
     levels="▁▂▃▄▅▆▇█",
-    none="_",
-    nothing="·",
-    held="█",
-    leads="─",
-    several_lead="═",
+    outage="_",
+    idle="·",
+    fault="█",
+    one_leader="─",
+    several_leaders="═",
     rule="─",
     arrow="→",
 )
@@ -45,11 +63,11 @@ UNICODE = Symbols(
 ASCII = Symbols(
     verdicts={"pass": "+", "fail": "x", "unknown": "?"},
     levels="123456789#",
-    none="0",
-    nothing=".",
-    held="#",
-    leads="-",
-    several_lead="=",
+    outage="0",
+    idle=".",
+    fault="#",
+    one_leader="-",
+    several_leaders="=",
     rule="-",
     arrow="->",
 )
@@ -57,9 +75,9 @@ ASCII = Symbols(
 
 def symbols_for(encoding: str) -> Symbols:
     """Return UNICODE if the encoding supports it, otherwise ASCII."""
-    signs = "".join(str(part) for part in vars(UNICODE).values())
+    all_characters = "".join(str(part) for part in vars(UNICODE).values())
     try:
-        signs.encode(encoding)
+        all_characters.encode(encoding)
     except (UnicodeEncodeError, LookupError):
         return ASCII
     return UNICODE

@@ -1,11 +1,17 @@
 """A run as a chronological transcript with one line per step, for reading and for `diff`.
 
-    0.012208  n1    sent       prepare n1>n2#1  ballot [1,"n1"]
-    0.013208  n2    delivered  prepare n1>n2#1
+    0.010000  c1    invoked    propose "a" at n1
+    0.010000  c1    sent       propose c1>n1#1  value "a"
+    0.011049  n1    delivered  propose c1>n1#1
 
-A message is named by its type, its link, and its number among messages of that type on that link. Fault triggers use
-the same terms, and traffic on other links does not change them. The delivery of a reply to a client is omitted,
-because the operation's completion already shows it. So are undisturbed deliveries between an application's services.
+The columns are the time in seconds, the actor (a client or a node), a verb, and details. The lines merge the four logs
+of a run: operations, messages, events and faults.
+
+"propose c1>n1#1" is the first message of the type propose from c1 to n1. Experiment files name the message that
+triggers a fault in the same terms. Traffic on other links does not change this name, so two runs differ in few lines.
+
+Two kinds of delivery are omitted. A reply to a client already shows as the completion of its operation. Between the
+services of an application, a delivery is shown only if a fault affected it.
 """
 
 from collections import Counter, defaultdict
@@ -17,16 +23,17 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.history.folder import StoredRun
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
+from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.story import story_of
-from chaosctl.reports.words import join_nonempty
 from chaosctl.text import printable, printable_json
+from chaosctl.units import NS_PER_S
 
-Row = Operation | Event | MessageRow | FaultRow
+Row = Operation | EventRow | MessageRow | FaultRow
 
 MAX_VALUE_CHARS = 72
 """Applies to message bodies, event fields and operation values."""
@@ -34,14 +41,19 @@ MAX_VALUE_CHARS = 72
 MIN_ACTOR_COLUMNS = 4
 MAX_VERDICT_COLUMNS = 120
 
-_HEADER = ("type", "msg_id", "in_reply_to")
-_FAULT, _EXIT = "a fault", "an end"
+_ENVELOPE_FIELDS = ("type", "msg_id", "in_reply_to")
+
+# Stand in for the actor of rows that no client or node caused. No real name has a space.
+_FAULT_ACTOR = "a fault"
+_EXIT_ACTOR = "an end"
 
 
 def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None = None) -> Iterator[str]:
     """Yield the lines for the whole run, or for the time from `start_ns` up to but excluding `end_ns`."""
-    recording, story = run.recording, story_of(run)
+    recording = run.recording
+    story = story_of(run)
     yield f"# {story.name}: {story.tested}"
+
     formatter = _Formatter(recording)
     rows: Iterator[Row] = merge(
         recording.faults, recording.operations, recording.events, recording.messages(), key=lambda row: row.time
@@ -49,20 +61,26 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
     for time_ns, instant in groupby(rows, key=lambda row: row.time):
         if end_ns is not None and time_ns >= end_ns:
             break
-        lines = [line for row in _in_order(instant) if (line := formatter.line(row))]
+        # Rows before `start_ns` are formatted too, so that messages keep their numbers.
+        lines = [formatter.line(row) for row in _in_causal_order(instant)]
         if start_ns is None or time_ns >= start_ns:
-            yield from lines
+            yield from (line for line in lines if line is not None)
+
     if run.verdict is not None:
-        yield from wrap(
-            f"# {run.verdict.verdict}: {printable(run.verdict.why)}", MAX_VERDICT_COLUMNS, subsequent_indent="# "
-        )
+        verdict = f"# {run.verdict.verdict}: {printable(run.verdict.why)}"
+        yield from wrap(verdict, MAX_VERDICT_COLUMNS, subsequent_indent="# ")
 
 
-def _in_order(instant: Iterator[Row]) -> Iterator[Row]:
+def _in_causal_order(instant: Iterator[Row]) -> Iterator[Row]:
     """Put rows with the same time into a plausible causal order.
 
-    They come from four files, so their real order is lost. Messages keep their order. An actor's other rows go before
-    the next message that it sends, and faults go before the messages that they drop.
+    They come from four files, so their real order is lost. In a simulation, a node often receives a message, reports an
+    event and replies, all at the same time. The reader expects the event between the two messages.
+
+    So the messages keep their order, and every other row waits. The rows of an actor are released just before the next
+    message that it sends. Faults are released just before a dropped message. Rows that still wait come last.
+
+    `instant` must yield the messages after all other rows. `merge` does so, because they are its last input.
     """
     waiting: defaultdict[str, list[Row]] = defaultdict(list)
     for row in instant:
@@ -72,25 +90,29 @@ def _in_order(instant: Iterator[Row]) -> Iterator[Row]:
         if row.status == "sent":
             yield from waiting.pop(row.process, ())
         elif row.status == "dropped":
-            yield from waiting.pop(_FAULT, ())
+            yield from waiting.pop(_FAULT_ACTOR, ())
         yield row
     yield from sorted((row for rows in waiting.values() for row in rows), key=_rank)
 
 
-def _actor(row: Operation | Event | FaultRow) -> str:
-    """Return the client or node behind a row. Faults and exits have pseudo-actors, which send no messages."""
+def _actor(row: Operation | EventRow | FaultRow) -> str:
+    """Return the client or node behind a row.
+
+    Faults and exits get pseudo-actors, which send no messages. If an exit belonged to its node, it would be released
+    before the last message of that node, and a dead node would seem to send.
+    """
     if isinstance(row, Operation):
         return row.client
     if isinstance(row, FaultRow):
-        return _FAULT
-    return _EXIT if row.role == RUNNER and row.event in ("killed", "exited") else row.node
+        return _FAULT_ACTOR
+    return _EXIT_ACTOR if row.role == RUNNER and row.event in ("killed", "exited") else row.node
 
 
 def _rank(row: Row) -> int:
     """Order the remaining rows of an instant: actions of nodes, the faults they triggered, then runner events."""
     if isinstance(row, FaultRow):
         return 1
-    return 2 if isinstance(row, Event) and row.role == RUNNER else 0
+    return 2 if isinstance(row, EventRow) and row.role == RUNNER else 0
 
 
 class _Entry(NamedTuple):
@@ -98,100 +120,102 @@ class _Entry(NamedTuple):
 
     actor: str
     verb: str
-    what: str
+    details: str
 
 
-class _Sent(NamedTuple):
+class _SentMessage(NamedTuple):
     """What later rows need to know about a message."""
 
     name: str
     dest: str = ""
-    is_labelled: bool = False
+    is_between_services: bool = False
+    """Whether it is traffic between an application's services, of which chaosctl knows only a label."""
 
 
 class _Formatter:
     """Formats rows as lines. It numbers the messages, so it must see all of them in order."""
 
     def __init__(self, recording: Recording) -> None:
-        self._faults = {fault.occurrence: fault.name for fault in recording.faults}
+        self._fault_names = {fault.occurrence: fault.name for fault in recording.faults}
         self._clients = {operation.client for operation in recording.operations}
         self._actor_columns = max([MIN_ACTOR_COLUMNS, *map(len, recording.info.nodes)])
-        self._sent: Counter[tuple[str, str, str]] = Counter()
-        self._messages: dict[int, _Sent] = {}
+        self._sent_counts: Counter[tuple[str, str, str]] = Counter()
+        self._messages: dict[int, _SentMessage] = {}
 
-    def line(self, row: Row) -> str:
-        """Return the line for a row, or "" if it is omitted."""
+    def line(self, row: Row) -> str | None:
+        """Return the line for a row, or None if it is omitted."""
         entry = self._entry(row)
         if entry is None:
-            return ""
-        actor, verb, what = map(printable, entry)
-        return f"{row.time / 1e9:10.6f}  {actor:<{self._actor_columns}}  {verb:<9}  {what}".rstrip()
+            return None
+        actor, verb, details = map(printable, entry)
+        return f"{row.time / NS_PER_S:10.6f}  {actor:<{self._actor_columns}}  {verb:<9}  {details}".rstrip()
 
     def _entry(self, row: Row) -> _Entry | None:
         match row:
             case MessageRow():
                 return self._departure(row) if row.status == "sent" else self._arrival(row)
             case Operation():
-                return _operation(row)
+                return _operation_entry(row)
             case FaultRow():
-                return _fault(row)
-            case Event():
-                return _event(row)
+                return _fault_entry(row)
+            case EventRow():
+                return _event_entry(row)
 
     def _departure(self, row: MessageRow) -> _Entry:
         link = row.type, row.process, row.dest
-        self._sent[link] += 1
-        name = f"{row.type} {row.process}>{row.dest}#{self._sent[link]}"
-        self._messages[row.id] = _Sent(name, row.dest, is_labelled=row.connection > 0)
-        return _Entry(row.process, "sent", name + _spaced(_body(row)))
+        self._sent_counts[link] += 1
+        name = f"{row.type} {row.process}>{row.dest}#{self._sent_counts[link]}"
+        # Only the traffic between services travels on numbered connections.
+        self._messages[row.id] = _SentMessage(name, row.dest, is_between_services=row.connection > 0)
+        return _Entry(row.process, "sent", name + _as_suffix(_body_text(row)))
 
     def _arrival(self, row: MessageRow) -> _Entry | None:
-        name, dest, is_labelled = self._messages.get(row.id, _Sent(f"message {row.id}"))
-        is_obvious = dest in self._clients or (is_labelled and not row.faults)
+        name, dest, is_between_services = self._messages.get(row.id, _SentMessage(f"message {row.id}"))
+        is_obvious = dest in self._clients or (is_between_services and not row.faults)
         if row.status == "delivered" and is_obvious:
             return None
         return _Entry(dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row))
 
     def _cause(self, row: MessageRow) -> str:
-        names = dict.fromkeys(self._faults.get(fault, str(fault)) for fault in row.faults)
+        names = dict.fromkeys(self._fault_names.get(fault, str(fault)) for fault in row.faults)
         by = f"by {', '.join(names)}" if names else ""
-        return _spaced(join_nonempty(" ", row.why, by))
+        return _as_suffix(join_nonempty(" ", row.why, by))
 
 
-def _operation(row: Operation) -> _Entry:
+def _operation_entry(row: Operation) -> _Entry:
     if row.type == "invoke":
-        return _Entry(row.client, "invoked", f"{row.f}{_value(row.value)} at {row.node}")
-    return _Entry(row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value(row.value))
+        return _Entry(row.client, "invoked", f"{row.f}{_value_suffix(row.value)} at {row.node}")
+    return _Entry(row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value_suffix(row.value))
 
 
-def _fault(row: FaultRow) -> _Entry:
+def _fault_entry(row: FaultRow) -> _Entry:
     if row.phase == "healed":
         return _Entry("", "ended", f"{name_and_kind(row)}  affected {row.touched}")
-    return _Entry("", row.phase, name_and_kind(row) + _spaced(row.why or affected_nodes(row)))
+    return _Entry("", row.phase, name_and_kind(row) + _as_suffix(row.why or affected_nodes(row)))
 
 
-def _event(row: Event) -> _Entry:
+def _event_entry(row: EventRow) -> _Entry:
     if row.role != RUNNER:
-        return _Entry(row.node, "emitted", row.event + _spaced(_fields(row.fields)))
+        return _Entry(row.node, "emitted", row.event + _as_suffix(_fields_text(row.fields)))
     fields = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}
-    return _Entry(row.node, row.event, _fields(fields))
+    return _Entry(row.node, row.event, _fields_text(fields))
 
 
-def _body(row: MessageRow) -> str:
+def _body_text(row: MessageRow) -> str:
     """Return the fields of a message. Of the traffic between services, only the IDs of requests are known."""
     if not bytes(row.body):
         return printable(", ".join(row.ids), MAX_VALUE_CHARS)
     body = msgspec.json.decode(row.body)
-    return _fields({key: value for key, value in body.items() if key not in _HEADER})
+    return _fields_text({key: value for key, value in body.items() if key not in _ENVELOPE_FIELDS})
 
 
-def _fields(fields: Mapping[str, object]) -> str:
+def _fields_text(fields: Mapping[str, object]) -> str:
     return printable(", ".join(f"{key} {printable_json(value)}" for key, value in fields.items()), MAX_VALUE_CHARS)
 
 
-def _value(value: object) -> str:
+def _value_suffix(value: object) -> str:
     return "" if value is None else f" {printable_json(value, MAX_VALUE_CHARS)}"
 
 
-def _spaced(text: str) -> str:
+def _as_suffix(text: str) -> str:
     return f"  {text}" if text else ""

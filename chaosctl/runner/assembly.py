@@ -1,5 +1,6 @@
-"""Builds the parts of a run and connects them.
+"""Builds the parts of a run from its plan, and hands them to a `Conductor`.
 
+The parts are built from the inside out: first the system under test, then the clients and faults that act on it.
 Messages flow in a circle, from clients through the router to nodes and back. The references that close this circle
 cannot be constructor arguments, so `_connect` sets them last.
 """
@@ -11,7 +12,7 @@ from chaosctl.history.event_types.runner import MalformedAnswer
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import FaultRow, Operation
 from chaosctl.network.network import Network
-from chaosctl.node.seeds import LazyRandom, stream
+from chaosctl.node.seeds import LazyRandom, random_stream
 from chaosctl.runner.application import Application
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.commands import Commands
@@ -19,19 +20,20 @@ from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.health import Health
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.lateness import Lateness
+from chaosctl.runner.launch import make_launch_config
 from chaosctl.runner.listener import NodeListener
-from chaosctl.runner.maelstrom_services import services
+from chaosctl.runner.maelstrom_services import create_services
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.queries import Queries
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.runner.requests import Requests
+from chaosctl.runner.requests import TrialClient
 from chaosctl.runner.router import Router
 from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.script import Script
-from chaosctl.runner.servers import Servers, plan_servers
+from chaosctl.runner.servers import Servers, create_servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.system_control import SystemControl
 from chaosctl.runner.trials import Trials
@@ -54,26 +56,35 @@ def assemble(
     and the reason if this machine cannot cut the power of a disk.
     """
     journal = Journal(runtime, recorder)
-    clock = RunClock(runtime, journal)
-    servers = Servers(plan_servers(plan, folder.path) if folder else [], runtime, journal)
-    launch = plan.launch_config(
+    control = _make_system(plan, runtime, journal, folder, origin_ns)
+    conductor = _make_conductor(plan, control, journal, why_no_power_cut)
+    _connect(conductor, runtime)
+    return conductor
+
+
+def _make_system(
+    plan: Plan, runtime: Runtime, journal: Journal, folder: RunFolder | None, origin_ns: int
+) -> SystemControl:
+    """Build the nodes, their servers and the network between them."""
+    servers = Servers(create_servers(plan, folder.path) if folder else [], runtime, journal)
+    launch_config = make_launch_config(
+        plan,
         folder.data_directory if folder else lambda _node: "",
         origin_ns=origin_ns,
         slowdown=runtime.slowdown,
         databases=servers.addresses(),
         broker=servers.broker_address(),
     )
-    members = Members(plan.nodes, launch, runtime, journal)
-    network = Network(plan.experiment.network, plan.placement, stream(plan.seed, "network"))
-    router = Router(runtime, network, members, journal)
+    members = Members(plan.nodes, launch_config, runtime, journal)
+
+    network = Network(plan.experiment.network, plan.placement, random_stream(plan.seed, "network"))
+    services = create_services(LazyRandom(plan.seed, "services"))
+    router = Router(runtime, network, members, journal, services, has_adapters=plan.experiment.system.has_services)
     if plan.experiment.is_application:
         from chaosctl.runner.traffic import Traffic  # noqa: PLC0415 - only applications need the decoders.
 
         router.traffic = Traffic(plan.experiment.system, journal, router.next_id)
-    control = SystemControl(plan, clock, members, servers, router, Commands(journal))
-    conductor = _make_conductor(plan, control, journal, why_no_power_cut)
-    _connect(conductor, runtime)
-    return conductor
+    return SystemControl(plan, RunClock(runtime, journal), members, servers, router, Commands(journal))
 
 
 def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no_power_cut: str) -> Conductor:
@@ -83,28 +94,29 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
     members = control.members
 
     wire = _ClientWire(clock, control.router, journal)
-    clients = Clients(experiment.workload, plan.workload, plan.served, wire, plan.seed)
+    clients = Clients(experiment.workload, plan.workload, plan.serving_nodes, wire, plan.seed)
     script = Script(experiment.workload.script, plan.workload, control, clients)
     finish_operations = partial(_finish_operations, clock, clients)
     application = None
-    if experiment.expect.effects:
+    if experiment.expect.effects:  # An application is judged by what its requests cause, and has its own preflight.
         queries = Queries(plan, members, clock)
         application = Application(plan, queries, clients, journal, clock, finish_operations)
         clients.on_outcome.append(application.saw_outcome)
     elif experiment.system.has_services:
         wire.preflight = Preflight(experiment.system, plan.workload, clients, finish_operations)
 
-    health = Health(plan.workload, all_serve=plan.pattern is not None or application is not None)
-    recovery = Recovery(health, clients, plan.workload, stream(plan.seed, "recovery"), clock.now_ns, finish_operations)
+    # Only a service or the user's command may have followers that leave operations to their leader.
+    health = Health(plan.workload, every_node_serves=plan.pattern is not None or application is not None)
+    recovery_random = random_stream(plan.seed, "recovery")
+    recovery = Recovery(health, clients, plan.workload, recovery_random, clock.now_ns, finish_operations)
     timer = RecoveryTimer(plan.recovery_timeout, members, journal)
 
+    # A stepwise run waits for recovery after each fault, so `Steps` adds its faults to the schedule one at a time.
     timed_faults = [] if experiment.stepwise else experiment.faults
     schedule = Schedule(timed_faults, control, partial(_record_fault, plan, journal, health), plan.faults_end_ns)
-    steps = Steps(plan, schedule, recovery, timer, members, journal, clock, application, why_no_power_cut)
+    steps = Steps(plan, schedule, clients, recovery, timer, members, journal, clock, application, why_no_power_cut)
+    trials = _make_trials(application, control, schedule) if application and experiment.has_trials else None
     lateness = Lateness(plan, journal.runtime, journal)
-    trials = None
-    if application and experiment.has_trials:
-        trials = _make_trials(application, control, schedule)
 
     return Conductor(
         plan=plan,
@@ -129,42 +141,45 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
 
 
 def _make_trials(application: Application, control: SystemControl, schedule: Schedule) -> Trials:
+    """Build the part that runs trials: faults that each hit one request to an application."""
     plan = application.plan
     clients = application.clients
     traffic = control.router.traffic
     assert traffic is not None, "the messages of an application have labels"
-    requests = Requests(plan, application, clients, control.members, control.clock)
+    requests = TrialClient(plan, application, clients, control.members, control.clock)
     clients.on_outcome.append(requests.saw_outcome)
     traffic.observers.append(requests.saw_message)
     return Trials(plan, application, requests, schedule, application.journal, control.clock)
 
 
 def _connect(conductor: Conductor, runtime: Runtime) -> None:
+    """Set the callbacks that lead from the runtime back to the parts that were built after it."""
     router = conductor.router
-    router.clients = conductor.clients
-    router.has_adapters = conductor.plan.experiment.system.has_services
-    router.services = services(LazyRandom(conductor.plan.seed, "services"))
-    router.listener = conductor.listener
+    router.connect(conductor.clients, conductor.listener)
     if router.traffic is not None:
         router.traffic.observers.append(conductor.listener.saw_labelled)
     conductor.clients.on_outcome.append(conductor.recovery.health.saw_outcome)
     conductor.members.on_start = conductor.schedule.saw_start
-    runtime.on_line = router.node_wrote
-    runtime.on_problem = router.node_garbled
+    runtime.on_line = router.route_node_line
+    runtime.on_problem = router.report_garbled_output
     runtime.on_exit = partial(_handle_exit, conductor)
 
 
 def _handle_exit(conductor: Conductor, name: str, incarnation: int, status: int) -> None:
+    """Tell the owner of a process that it has exited, and tell the clients that were waiting for its answers."""
     owner = conductor.servers if name in conductor.servers.names else conductor.members
     owner.exited(name, incarnation, status)
-    if status or not conductor.plan.experiment.system.has_services:  # An adapter that exits with 0 has answered all.
-        conductor.clients.node_died(name)
+    # The node of a service is an adapter process of chaosctl. Status 0 means that it has ended in an orderly way.
+    has_answered_all = status == 0 and conductor.plan.experiment.system.has_services
+    if not has_answered_all:
+        conductor.clients.node_crashed(name)
 
 
 def _record_fault(plan: Plan, journal: Journal, health: Health, row: FaultRow) -> None:
+    """Record a step of a fault, and tell the parts that depend on it."""
     journal.fault(row)
     if (row.kind, row.phase) == ("crash", "applied") and plan.experiment.system.has_services:
-        plan.workload.preserve()
+        plan.workload.set_data_aside()  # Stop writing some keys, so that new writes cannot hide what the crash lost.
     if row.phase in ("applied", "healed"):
         health.saw_fault(row.time)
 
@@ -173,16 +188,16 @@ async def _finish_operations(clock: RunClock, clients: Clients, pause_ns: int = 
     """Pause, then wait until all operations have ended. Their timeouts bound the wait."""
     if pause_ns:
         await clock.sleep(pause_ns)
-    await clock.wait_while(lambda: not clients.is_quiet)
+    await clock.wait_while(lambda: not clients.is_idle)
 
 
 class _ClientWire:
-    """Implements `workloads.clients.Wire`."""
+    """Gives the clients their clock, the router and the journal. Implements `workloads.clients.ClientHost`."""
 
     def __init__(self, clock: RunClock, router: Router, journal: Journal) -> None:
         self.now_ns = clock.now_ns
         self.call_at = clock.call_at
-        self.send = router.client_sent
+        self.send = router.route_request
         self.preflight: Preflight | None = None
         self._journal = journal
 

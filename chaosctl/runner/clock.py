@@ -4,8 +4,10 @@ from collections.abc import Callable
 
 from chaosctl.runner.journal import Journal
 from chaosctl.runtimes.runtime import Runtime, Timer
+from chaosctl.units import NS_PER_MS
 
-POLL_NS = 10_000_000
+POLL_NS = 10 * NS_PER_MS
+"""How often `wait_while` tests its condition by default."""
 
 
 class RunClock:
@@ -18,10 +20,10 @@ class RunClock:
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:
         """Schedule `action`, and return a timer with a `cancel` method."""
-        return self._runtime.call_at(time_ns + (self._journal.zero_ns or 0), action)
+        return self._runtime.call_at(time_ns + self._journal.zero_ns, action)
 
     async def sleep_until(self, time_ns: int) -> None:
-        await self._runtime.sleep_until(time_ns + (self._journal.zero_ns or 0))
+        await self._runtime.sleep_until(time_ns + self._journal.zero_ns)
 
     async def sleep(self, duration_ns: int) -> None:
         await self.sleep_until(self.now_ns() + duration_ns)

@@ -1,6 +1,8 @@
 """Runs the user's programs for `command` faults.
 
-Each occurrence gets a child process (`_command_process.py`), which undoes the fault even if chaosctl is killed.
+Such a fault has one command that starts it and one that ends it. Each *occurrence*, which is one numbered start of a
+fault, gets a child process (`_command_process.py`). The child runs the start command at once, and the end command when
+its stdin closes. Stdin also closes if chaosctl is killed, so the fault is undone even then.
 """
 
 import json
@@ -11,8 +13,8 @@ from typing import NamedTuple
 from chaosctl.history.event_types.runner import CommandFailed
 from chaosctl.runner.journal import Journal
 
-PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._command_process import main; main()"
-"""Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
+CHILD_PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._command_process import main; main()"
+"""Starts the child with the runner's import path. With `python -m`, a module in the user's folder could shadow ours."""
 
 MAX_OVERHEAD_S = 5.0
 """Time that the child process may need in addition to its two commands."""
@@ -23,32 +25,32 @@ class Commands:
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._running: dict[int, _Process] = {}
+        self._children: dict[int, _Child] = {}
 
     def begin(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
         """Run `start` in the background and keep `end` for later. Each may take `timeout` seconds."""
-        argv = [sys.executable, "-P", "-c", PROGRAM, json.dumps([start, end, timeout]), *sys.path]
+        argv = [sys.executable, "-P", "-c", CHILD_PROGRAM, json.dumps([start, end, timeout]), *sys.path]
         process = subprocess.Popen(
             argv,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             start_new_session=True,  # Ctrl-C must not reach the child, which still has to undo the fault.
         )
-        self._running[occurrence] = _Process(process, 2 * timeout + MAX_OVERHEAD_S)
+        self._children[occurrence] = _Child(process, 2 * timeout + MAX_OVERHEAD_S)
 
     def end(self, occurrence: int) -> None:
         """Trigger the end command without waiting for it."""
-        process = self._running[occurrence].popen
+        process = self._children[occurrence].popen
         assert process.stdin is not None, "the process was started with pipes"
         process.stdin.close()
 
     def are_ending(self) -> bool:
         """Return whether an end command is still running."""
-        return any(process.is_ending for process in self._running.values())
+        return any(child.is_ending for child in self._children.values())
 
     def finish(self) -> None:
         """Wait for all commands, and record each failure as a problem of the run."""
-        for process, timeout_s in self._running.values():
+        for process, timeout_s in self._children.values():
             assert process.stdout is not None, "the process was started with pipes"
             try:
                 process.wait(timeout_s)
@@ -59,10 +61,10 @@ class Commands:
             process.stdout.close()
             for why in failures.splitlines():
                 self._journal.event(CommandFailed, why=why)
-        self._running.clear()
+        self._children.clear()
 
 
-class _Process(NamedTuple):
+class _Child(NamedTuple):
     """The child process of one occurrence, and how long to wait for it at the end of the run."""
 
     popen: subprocess.Popen[bytes]

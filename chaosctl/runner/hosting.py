@@ -1,6 +1,7 @@
-"""Sets up a runtime, calls a function with the run's conductor, and tears the runtime down again.
+"""Sets up a runtime for a run, calls a function with the run's `Conductor`, and tears the runtime down again.
 
-Each runtime is imported only when it is used, which shortens the start of every command.
+This keeps processes, signals and garbage collection out of `run.py`. However the run ends, the caller's `RunStatus`
+says how far it got. Each runtime is imported only when it is used, which shortens the start of every command.
 """
 
 import gc
@@ -9,6 +10,7 @@ from contextlib import nullcontext
 
 import trio
 
+from chaosctl import progress
 from chaosctl.history.recorder import Recorder
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
@@ -18,38 +20,46 @@ from chaosctl.runner.interrupts import Interrupts
 from chaosctl.runner.journal import record_limit
 from chaosctl.runner.machine import connect_service, mount_disks
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.run_folder import Ending, RunFolder
+from chaosctl.runner.result import RunStatus
+from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runtimes.runtime import Launch
+from chaosctl.units import NS_PER_S
 
-# ruff: noqa: PLC0415
+# ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
 GC_THRESHOLD = 100_000
 """Allocations between two garbage collections during a run in memory. Python's default is 700."""
 
+LONG_RUN_NS = 60 * NS_PER_S
+"""After a shorter simulation, a full garbage collection is not worth its time."""
+
 Main = Callable[[Conductor], Awaitable[None]]
+"""Takes a run through its phases, as `run.conduct` does."""
 
 
 def host_on_processes(
-    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, ending: Ending, slowdown: float
+    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, slowdown: float
 ) -> None:
-    """Run `main` on real processes and update `ending`. No process outlives the call."""
+    """Run `main` on real processes and update `status`. No process outlives the call."""
     from chaosctl.runtimes.processes import Processes
     from chaosctl.runtimes.supervisor import Supervisor, remove_data
 
-    interrupts = Interrupts(ending)
-    temporary = plan.nodes if plan.experiment.system.has_services else ()  # A service may write hundreds of MB.
+    interrupts = Interrupts(status)
+    # A service may write hundreds of megabytes, so its data is removed after the run.
+    service_nodes = plan.nodes if plan.experiment.system.has_services else ()
 
+    # `supervisor`, `carrier` and `why_no_power_cut` come from the `with` below, which must surround `trio.run`.
     async def root_task() -> None:
         with interrupts.cancellable():
             async with Processes(supervisor, slowdown=slowdown) as runtime, trio.open_nursery() as nursery:
                 conductor = assemble(
                     plan, runtime, recorder, folder, origin_ns=runtime.origin_ns, why_no_power_cut=why_no_power_cut
                 )
-                if carrier is not None:
+                if carrier is not None:  # The TCP proxy or packet switch between services.
                     network = conductor.router.network
                     report = conductor.journal.reached_past_network
                     nursery.start_soon(carrier.carry, network, runtime, runtime.roots, report, conductor.router.traffic)
-                await _track_ending(main, conductor, ending)
+                await _run_and_update_status(main, conductor, status)
                 nursery.cancel_scope.cancel()
 
     try:
@@ -57,34 +67,52 @@ def host_on_processes(
             interrupts,
             mount_disks(plan, folder) as why_no_power_cut,
             connect_service(plan, folder) as carrier,
-            Supervisor(folder.path, temporary) as supervisor,
+            Supervisor(folder.path, service_nodes) as supervisor,
         ):
             trio.run(root_task, strict_exception_groups=True)
     finally:
-        remove_data(folder.path, temporary)
+        remove_data(folder.path, service_nodes)
 
 
-def host_in_simulation(
+def host_recorded_simulation(main: Main, plan: Plan, recorder: Recorder, status: RunStatus) -> None:
+    """Run `main` in a simulation that is written to a folder. Ctrl-C ends it early and keeps the recording."""
+    with progress.step("Simulating"):
+        _host_simulation(main, plan, recorder, status, interrupts=Interrupts(status))
+    if status.end_ns >= LONG_RUN_NS:
+        gc.collect()  # The nodes are in reference cycles, and the checks need their memory.
+
+
+def host_simulation_in_memory(
+    main: Main, plan: Plan, recorder: Recorder, status: RunStatus, *, report_points: bool = False
+) -> None:
+    """Run `main` in a simulation that may be one of thousands.
+
+    With `report_points`, nodes report each *named point* that they pass: a place in their code, such as just before a
+    sync, at which a search can later crash them.
+    """
+    # Collect the garbage of the previous run now, and raise the threshold so that Python rarely collects during this
+    # one. A collection is cheap between runs, when few young objects are alive. This makes searches about 10 % faster.
+    gc.collect(0)
+    gc.set_threshold(GC_THRESHOLD, *gc.get_threshold()[1:])
+    _host_simulation(main, plan, recorder, status, report_points=report_points)
+
+
+def _host_simulation(
     main: Main,
     plan: Plan,
     recorder: Recorder,
-    ending: Ending,
+    status: RunStatus,
     *,
     report_points: bool = False,
-    is_interruptible: bool = False,
+    interrupts: Interrupts | None = None,
 ) -> None:
-    """Run `main` in a simulation and update `ending`.
-
-    `report_points` makes nodes report every named point. `is_interruptible` installs signal handlers, so it needs the
-    main thread. A simulation that exceeds its event limit is recorded as incomplete.
-    """
+    """Run `main` and update `status`. A simulation that exceeds its event limit is recorded as incomplete."""
     from chaosctl.node.node import Node
     from chaosctl.runtimes.simulated_node import SimulatedHost
     from chaosctl.runtimes.simulation import Simulation, run_simulated
     from chaosctl.runtimes.virtual_clock import LimitReached
 
     plan.experiment.code.activate()
-    interrupts = Interrupts(ending) if is_interruptible else None
 
     async def root_task(runtime: Simulation) -> None:
         conductor = assemble(plan, runtime, recorder)
@@ -93,37 +121,29 @@ def host_in_simulation(
                 conductor.members.arm(node, ArmedPoint(EVERY_POINT, EVERY_PASS, "report"))
         try:
             with interrupts.cancellable() if interrupts else nullcontext():
-                await _track_ending(main, conductor, ending)
+                await _run_and_update_status(main, conductor, status)
         finally:
-            ending.stderr = {node: runtime.stderr(node) for node in plan.nodes}
+            status.stderr = {node: runtime.stderr(node) for node in plan.nodes}
 
-    def start(launch: Launch, host: SimulatedHost) -> Node:
+    def create_node(launch: Launch, host: SimulatedHost) -> Node:
         assert plan.pattern is not None, "simulation refuses commands before it asks for a node"
         return Node(host, plan.pattern, launch.settings)
 
     try:
         with interrupts or nullcontext():
-            run_simulated(plan.seed, root_task, start, plan.events_per_s, lambda: ending.interrupted)
+            run_simulated(
+                plan.seed, root_task, create_node, plan.events_per_s, is_interrupted=lambda: status.interrupted
+            )
     except LimitReached as limit:
-        record_limit(recorder, ending.end_ns, str(limit))
+        record_limit(recorder, status.end_ns, str(limit))
 
 
-def collect_previous_run() -> None:
-    """Free the reference cycles of the previous simulation, and postpone further garbage collections.
-
-    Few young objects are alive between runs, so this is cheap, and the next run reuses memory that is still in the
-    CPU cache. Searches take about 10 % less time than with Python's default schedule.
-    """
-    gc.collect(0)
-    gc.set_threshold(GC_THRESHOLD, *gc.get_threshold()[1:])
-
-
-async def _track_ending(main: Main, conductor: Conductor, ending: Ending) -> None:
+async def _run_and_update_status(main: Main, conductor: Conductor, status: RunStatus) -> None:
     try:
         await main(conductor)
-        ending.complete = True
+        status.complete = True
     finally:
-        ending.load_end_ns = conductor.load_end_ns
-        ending.end_ns = conductor.ended_ns or conductor.journal.now_ns()
+        status.load_end_ns = conductor.load_end_ns
+        status.end_ns = conductor.grace_end_ns or conductor.journal.now_ns()
         for (node, problem), count in sorted(conductor.journal.problems.items()):
-            ending.problems.setdefault(node, {})[problem] = count
+            status.problems.setdefault(node, {})[problem] = count

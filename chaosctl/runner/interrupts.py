@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import trio
 
-from chaosctl.runner.run_folder import Ending
+from chaosctl.runner.result import RunStatus
 
 
 class Interrupts:
@@ -17,18 +17,19 @@ class Interrupts:
     `trio.open_signal_receiver` would need a task, and an extra task changes the random order in a simulation.
     """
 
-    def __init__(self, ending: Ending) -> None:
-        self._ending = ending
+    def __init__(self, status: RunStatus) -> None:
+        self._status = status
         self._scope = trio.CancelScope()
-        self._token: trio.lowlevel.TrioToken | None = None
+        self._token: trio.lowlevel.TrioToken | None = None  # Set only inside `cancellable`.
 
     def __enter__(self) -> None:
+        # Python allows signal handlers only in the main thread.
         gets_signals = threading.current_thread() is threading.main_thread()
         numbers = (signal.SIGINT, signal.SIGTERM) if gets_signals else ()
-        self._previous = {number: signal.signal(number, self._stop) for number in numbers}
+        self._previous_handlers = {number: signal.signal(number, self._on_signal) for number in numbers}
 
     def __exit__(self, *_error: object) -> None:
-        for number, handler in self._previous.items():
+        for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
 
     @contextmanager
@@ -41,9 +42,9 @@ class Interrupts:
         finally:
             self._token = None
 
-    def _stop(self, _number: int, _frame: object) -> None:
-        self._ending.interrupted = True
-        if self._token is None:
+    def _on_signal(self, _number: int, _frame: object) -> None:
+        self._status.interrupted = True
+        if self._token is None:  # No task is inside the scope, so it is safe to cancel it from here.
             self._scope.cancel()
-        else:
+        else:  # A signal handler can interrupt trio anywhere, so leave the cancellation to trio's loop.
             self._token.run_sync_soon(self._scope.cancel)

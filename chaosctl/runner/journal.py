@@ -1,6 +1,7 @@
-"""Adds the run time to each log row and passes the row to the recorder.
+"""The runner's way to write to the recording: it adds the run time to each row, and passes the row to the recorder.
 
-Time 0 is when every node has answered init or timed out. Earlier rows are buffered until then, and get negative times.
+Run time counts from *time 0*, the moment at which every node has answered init or timed out. That moment is not known
+in advance, so earlier rows are buffered until `begin`, and then get negative times.
 """
 
 from collections import Counter
@@ -11,7 +12,7 @@ import msgspec
 
 from chaosctl.history.event_types.runner import LimitReached, PastNetwork, Problem, RunnerEvent
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.runtime import Runtime
 
@@ -25,13 +26,14 @@ P = ParamSpec("P")
 
 
 class Journal:
-    """The runner's single way to write to the recording."""
+    """Records events, messages, operations and faults, and counts the problems of nodes."""
 
     def __init__(self, runtime: Runtime, recorder: Recorder) -> None:
         self.runtime = runtime
         self.recorder = recorder
-        self.zero_ns: int | None = None
-        """Time 0 on the runtime's clock; None until `begin`."""
+        self.has_begun = False
+        self.zero_ns = 0
+        """Time 0 on the runtime's clock, once the run has begun."""
         self.is_history_closed = False
         self.problems: Counter[tuple[str, str]] = Counter()
         """Counts by node and kind of problem."""
@@ -39,32 +41,37 @@ class Journal:
         """By node, from before time 0. Such a line often explains why a node did not start."""
         self.message: Callable[[MessageRow], None] = self._buffer
         """Records a message row. This is the hot path, so `begin` rebinds it to the recorder's own method."""
-        self._early: list[Event | MessageRow] = []
+        self._early_rows: list[EventRow | MessageRow] = []
         self._early_operations: list[Operation] = []
 
     def now_ns(self) -> int:
         """Return the run time or, before time 0, the runtime's clock."""
-        return self.runtime.now_ns() - (self.zero_ns or 0)
+        return self.runtime.now_ns() - self.zero_ns
 
     def begin(self) -> None:
         """Make this instant time 0, and write the buffered rows."""
+        self.has_begun = True
         self.zero_ns = self.runtime.now_ns()
         self.message = self.recorder.message
-        for row in self._early:
+
+        for row in self._early_rows:
             row.time -= self.zero_ns
             if isinstance(row, MessageRow):
                 self.recorder.message(row)
             else:
                 self.recorder.event(row)
-        self._early.clear()
+        self._early_rows.clear()
+
         for operation in self._early_operations:
-            operation.waited = self.zero_ns - operation.time  # It was due before the run.
+            # These operations tried the service before the run. Unlike other rows, they are moved to time 0, and
+            # `waited` keeps how much earlier they happened.
+            operation.waited = self.zero_ns - operation.time
             operation.time = 0
             self.recorder.operation(operation)
         self._early_operations.clear()
 
     def close_history(self) -> None:
-        """Record no further operations and messages. Checks rely on the final reads being the last operations."""
+        """Record no further operations and messages. Checks expect the history to end with the final reads."""
         self.is_history_closed = True
         self.message = lambda _row: None
 
@@ -74,36 +81,36 @@ class Journal:
         The keywords are checked against the type. The row holds those that are given and not None.
         Every `Problem` is counted, but only the first few per node and kind are recorded.
         """
-        assert not args, "fields are given by keyword"
+        assert not args, "fields are given by keyword"  # `ParamSpec` requires `*args` in the signature.
         event = kind(*args, **fields)
         name = event.event_name()
-        given = {key: value for key, value in fields.items() if key != "node" and value is not None}
-        row_fields = msgspec.to_builtins(given)
+        given_fields = {key: value for key, value in fields.items() if key != "node" and value is not None}
+        row_fields = msgspec.to_builtins(given_fields)
         if isinstance(event, Problem):
             self.problems[event.node, name] += 1
             if self.problems[event.node, name] > MAX_RECORDED_PROBLEMS:
                 return
             row_fields = {"problem": True, **row_fields}
-            if event.line and self.zero_ns is None:
+            if event.line and not self.has_begun:
                 self.first_malformed_lines.setdefault(event.node, event)
-        self.record(Event(time=self.now_ns(), node=event.node, event=name, role=RUNNER, fields=row_fields))
+        self.record(EventRow(time=self.now_ns(), node=event.node, event=name, role=RUNNER, fields=row_fields))
 
-    def record(self, row: Event) -> None:
+    def record(self, row: EventRow) -> None:
         """Record an event that is already stamped with `now_ns()`."""
-        if self.zero_ns is None:
-            self._buffer(row)
-        else:
+        if self.has_begun:
             self.recorder.event(row)
+        else:
+            self._buffer(row)
 
     def operation(self, row: Operation) -> None:
-        """Record an invocation or a completion. Operations of the preflight appear at time 0."""
-        if self.zero_ns is None:
+        """Record the start or the end of a client's operation. Those from before time 0 appear at time 0."""
+        if not self.has_begun:
             self._early_operations.append(row)
         elif not self.is_history_closed:
             self.recorder.operation(row)
 
     def fault(self, row: FaultRow) -> None:
-        """Record a step of a fault before it takes effect."""
+        """Record a step of a fault, and flush it, so that it is on disk before the step takes effect."""
         self.recorder.fault(row)
         self.recorder.flush()
 
@@ -111,11 +118,17 @@ class Journal:
         """Record that a peer connected to this node directly, out of reach of network faults."""
         self.event(PastNetwork, node=node, why=why)
 
-    def _buffer(self, row: Event | MessageRow) -> None:
-        if len(self._early) < MAX_EARLY_ROWS:
-            self._early.append(row)
+    def _buffer(self, row: EventRow | MessageRow) -> None:
+        if len(self._early_rows) < MAX_EARLY_ROWS:
+            self._early_rows.append(row)
 
 
 def record_limit(recorder: Recorder, time_ns: int, why: str) -> None:
-    """Record that a simulation hit a limit. Its journal has ended with it, perhaps before time 0."""
-    recorder.event(Event(time=time_ns, node=RUNNER, event=LimitReached.event_name(), role=RUNNER, fields={"why": why}))
+    """Record that a simulation was stopped at a limit.
+
+    This writes to the recorder directly. The journal has ended with the simulation, and before time 0 it would only
+    have buffered the row.
+    """
+    recorder.event(
+        EventRow(time=time_ns, node=RUNNER, event=LimitReached.event_name(), role=RUNNER, fields={"why": why})
+    )

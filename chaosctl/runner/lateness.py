@@ -1,16 +1,24 @@
 """Records when the machine was too slow for a run, so that its delays are not blamed on the system under test.
 
+A busy machine can disturb a run in three ways, and each has its event:
+
+    MachineBusy    a process *stalled*: it got no CPU for so long that, for example, a timeout could expire
+    MessagesLate   messages took much longer on average than the latency in the experiment file
+    RateNotKept    chaosctl itself sent too many operations late
+
+The first two also say which *slowdown* would have helped: the factor by which to stretch all timers of the run.
 `verdict/machine.py` reads these events.
 """
 
 from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, Delay, slowdown_for
+from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, MachineDelay, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
+from chaosctl.units import NS_PER_MS, NS_PER_S
 from chaosctl.workloads.operation_log import Tally
 
-MAX_SYNC_DELAY_NS = 50_000_000
+MAX_SYNC_DELAY_NS = 50 * NS_PER_MS
 """A longer delay of a sync comes from a fault that paused the node, not from the machine."""
 
 MAX_LAGGED_SHARE = 0.02
@@ -31,7 +39,8 @@ class Lateness:
         self._runtime.take_delay()
 
     def saw_sync(self, late_ns: int) -> None:
-        if self._journal.zero_ns is not None:
+        """Note that a node's sync took this much longer than the experiment says."""
+        if self._journal.has_begun:
             self._sync_delay_ns += min(late_ns, MAX_SYNC_DELAY_NS)
 
     def record_delays(self, message_count: int) -> None:
@@ -40,6 +49,7 @@ class Lateness:
         if not (delay.longest_ns or delay.mean_ns or self._sync_delay_ns):
             return  # Always the case in a simulation.
         self._record_stalls(delay)
+        # A slow sync delays the answer that waits for it, so its delay is added to that of the messages.
         sync_delay_per_message_ns = self._sync_delay_ns / max(1, message_count)
         self._record_late_messages(delay.mean_ns + sync_delay_per_message_ns)
 
@@ -48,17 +58,22 @@ class Lateness:
         if tally.lagged > MAX_LAGGED_SHARE * tally.invoked:
             self._journal.event(RateNotKept, late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
 
-    def _record_stalls(self, delay: Delay) -> None:
-        """Record the times at which a process had no CPU for too long, with the larger limit that was exceeded."""
+    def _record_stalls(self, delay: MachineDelay) -> None:
+        """Record the stalls that were long enough to change the run.
+
+        The plan has two limits. A stall beyond `shortest_timeout` can make a timeout expire. `shortest_delay` may be
+        lower still, because a script relies on the order of messages. The event names the larger limit that was
+        exceeded.
+        """
         limit = self._plan.shortest_timeout
-        if delay.longest_ns <= limit.seconds * 1e9:
+        if delay.longest_ns <= limit.seconds * NS_PER_S:
             limit = self._plan.shortest_delay
-        limit_ns = limit.seconds * 1e9
+        limit_ns = limit.seconds * NS_PER_S
         if delay.longest_ns <= limit_ns:
             return
 
-        zero_ns = self._journal.zero_ns or 0
-        stalls = [(start_ns - zero_ns, length_ns) for start_ns, length_ns in delay.per_window if length_ns > limit_ns]
+        zero_ns = self._journal.zero_ns
+        stalls = [(start_ns - zero_ns, length_ns) for start_ns, length_ns in delay.stalls if length_ns > limit_ns]
         self._journal.event(
             MachineBusy,
             process=delay.process,
@@ -71,13 +86,14 @@ class Lateness:
 
     def _record_late_messages(self, mean_delay_ns: float) -> None:
         limit_s = MAX_LATENESS_RATIO * self._plan.latency
-        if mean_delay_ns > limit_s * 1e9:
-            needed = self._slowdown_needed(mean_delay_ns, limit_s)
-            self._journal.event(MessagesLate, mean_ns=round(mean_delay_ns), slowdown_needed=needed)
+        if mean_delay_ns > limit_s * NS_PER_S:
+            slowdown = self._slowdown_needed(mean_delay_ns, limit_s)
+            self._journal.event(MessagesLate, mean_ns=round(mean_delay_ns), slowdown_needed=slowdown)
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
         """Return the slowdown that would have kept a delay below the limit, or 0 if none helps."""
         if not self._plan.can_run_slower:
             return 0
-        needed = slowdown_for(delay_ns / 1e9 * self._runtime.slowdown, limit_s)
-        return needed if needed > self._runtime.slowdown else 0
+        real_delay_s = delay_ns / NS_PER_S * self._runtime.slowdown  # This run may already be in slow motion.
+        slowdown = slowdown_for(real_delay_s, limit_s)
+        return slowdown if slowdown > self._runtime.slowdown else 0

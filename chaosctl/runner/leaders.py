@@ -6,7 +6,7 @@ Checks do not use this. They derive the terms from the recording, in `history/le
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 
 
 class Leaders:
@@ -15,7 +15,7 @@ class Leaders:
     def __init__(self) -> None:
         self._claims: dict[str, _Claim] = {}
 
-    def add(self, elected: Event) -> None:
+    def add(self, elected: EventRow) -> None:
         """Note that a node announced its election. Protocols without terms or epochs always use term 0."""
         term = elected.fields.get("term", elected.fields.get("epoch", 0))
         self._claims[elected.node] = _Claim(int(term), elected.time)

@@ -1,6 +1,10 @@
 """Receives the reports that nodes address to the runner: events, syncs, named points and problems.
 
-Reports bypass the network. Each is recorded, then passed to the faults and script steps whose triggers may wait for it.
+A *named point* is a place in a node's code, such as just before a sync. A fault can *arm* it, and the node then reports
+when it gets there. Reports bypass the network, so no fault can drop them.
+
+Faults and scripted operations may have a *trigger*: an event, a point or a message that they wait for. The listener
+records each report, and then shows it to these triggers. It also shows them the messages that the router passes on.
 """
 
 from typing import Any
@@ -9,7 +13,7 @@ import msgspec
 
 from chaosctl.faults.schedule import Schedule
 from chaosctl.history.event_types.runner import MalformedLine, NodeProblem, PointReached, Synced
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 from chaosctl.network.labelled import LabelledMessage
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.journal import Journal
@@ -18,10 +22,11 @@ from chaosctl.runner.members import Members
 from chaosctl.runner.script import Script
 
 MAX_QUOTED_BYTES = 200
+"""How much of a malformed report is recorded."""
 
 
 class EventReport(msgspec.Struct, tag_field="type", tag="event"):
-    """A node emitted an event. `id` is node, incarnation and sequence number, such as "n1/0/17"."""
+    """A node emitted an event. An `id` such as "n1/0/17" has the node, its incarnation (restarts) and a counter."""
 
     event: str = ""
     role: str = ""
@@ -38,13 +43,14 @@ class SyncReport(msgspec.Struct, tag_field="type", tag="synced"):
 
 
 class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
-    """A node reached a named point for the nth time."""
+    """A node reached a named point in the pattern's code for the nth time."""
 
     point: str = ""
     nth: int = 0
     action: str = ""
+    """What the point was armed to do. For "crash", the runner kills the node."""
     armed: int = 0
-    """If a trigger for any point fired, the number of points that it counted; otherwise 0."""
+    """0 if the fault waited for this point by name. If it waited for the nth point of any name, this is that n."""
 
 
 class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
@@ -57,7 +63,7 @@ _decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | P
 
 
 class NodeListener:
-    """Implements `router.Listener`."""
+    """Records the reports of nodes, and passes them and messages on to the triggers. Implements `router.Listener`."""
 
     def __init__(
         self, journal: Journal, members: Members, schedule: Schedule, script: Script, lateness: Lateness
@@ -103,12 +109,12 @@ class NodeListener:
                 self._journal.event(NodeProblem, node=node, why=report.what)
 
     def _on_event(self, node: str, report: EventReport) -> None:
-        event = Event(
+        event = EventRow(
             time=self._journal.now_ns(),
             node=node,
             event=report.event,
             role=report.role,
-            incarnation=_incarnation(report.id),
+            incarnation=_incarnation_of(report.id),
             id=report.id,
             fields=report.fields,
         )
@@ -122,18 +128,22 @@ class NodeListener:
         point = report.point
         nth = report.nth
         self._journal.event(PointReached, node=node, point=point, nth=nth)
-        member = self._members.members[node]
+        member = self._members.by_name[node]
         member.points_seen[point] = nth
-        if report.armed:  # This trigger fires once, so do not arm it again after a restart.
+
+        if report.armed:
+            # The fault waited for the nth point of any name, so the schedule knows it under that description. A node
+            # counts such points anew after a restart, so we disarm this one, or it would fire again.
             point = EVERY_POINT
             nth = report.armed
             member.armed = [armed for armed in member.armed if (armed.name, armed.nth) != (point, nth)]
+
         self._schedule.saw_point(node, point, nth)
         if report.action == "crash":
             self._members.kill(node)
 
 
-def _incarnation(event_id: str) -> int:
+def _incarnation_of(event_id: str) -> int:
     """Return the incarnation in an event id, or 0 if the id has another format."""
     _, _, numbers = event_id.partition("/")
     incarnation = numbers.partition("/")[0]

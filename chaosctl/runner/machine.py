@@ -7,54 +7,61 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from chaosctl.backends.launch import load_server
-from chaosctl.errors import Missing, require_linux
-from chaosctl.experiment.service import mechanism
-from chaosctl.linux.power_cut import disks
-from chaosctl.linux.small_disk import enter_namespace
+from chaosctl.errors import MissingRequirement, require_linux
+from chaosctl.experiment.service import transport_of
+from chaosctl.linux.power_cut import mount_power_cut_disks
+from chaosctl.linux.small_disk import enter_mount_namespace
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.run_folder import RunFolder
 
 if TYPE_CHECKING:
-    from chaosctl.linux.packets import Packets
+    from chaosctl.linux.packets import PacketNetwork
     from chaosctl.linux.tcp_proxy import TcpProxy
 
 
 def check_machine(plan: Plan) -> None:
-    """Raise Missing if this machine lacks a server or a permission that the plan needs."""
+    """Raise MissingRequirement if this machine lacks a server or a permission that the plan needs."""
     require_linux()
     for kind in plan.server_kinds:
-        if missing := load_server(kind).missing():
-            raise Missing(f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {missing}")
-    if plan.small_disks and (refused := enter_namespace()):
-        raise Missing(f"{plan.experiment.name}: unknown, not run: {refused}")
+        if install_command := load_server(kind).install_command():
+            raise MissingRequirement(
+                f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {install_command}"
+            )
+    if plan.small_disks:  # A disk that a fault can fill is a file system of its own, which must be mounted.
+        why_not = enter_mount_namespace()
+        if why_not:
+            raise MissingRequirement(f"{plan.experiment.name}: unknown, not run: {why_not}")
 
 
 @contextmanager
-def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packets | None"]:
+def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | PacketNetwork | None"]:
     """Yield the proxy or packet network between a service's nodes, or None if the system is not a service.
 
-    The ports are known only now, so this also writes the instructions for each node's adapter.
+    All traffic between the nodes passes through it, so that faults can drop or delay that traffic. The ports are known
+    only now, so this also writes the instructions for each node's *adapter*, the process that starts the service.
     """
     system = plan.experiment.system
-    service = plan.experiment.system.service
+    service = system.service
     if not system.has_services:
         yield None
         return
     from chaosctl.adapter.instructions import port_numbers, write_instructions  # noqa: PLC0415 - only services need these.
-    from chaosctl.linux.packets import Packets  # noqa: PLC0415
+    from chaosctl.linux.packets import PacketNetwork  # noqa: PLC0415
     from chaosctl.linux.tcp_proxy import TcpProxy  # noqa: PLC0415
 
-    numbers = port_numbers(system)
-    if mechanism(plan.experiment) == "packets":
+    ports = port_numbers(system)
+    if transport_of(plan.experiment) == "packets":
         capture = str((folder.path / "packets.pcapng").absolute()) if service and service.capture else ""
-        carrier: TcpProxy | Packets = Packets(plan.nodes, numbers, plan.experiment.network, plan.seed, capture)
+        carrier: TcpProxy | PacketNetwork = PacketNetwork(
+            plan.nodes, ports, plan.experiment.network, plan.seed, capture
+        )
     else:
         # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
         is_private = plan.system_class.is_private if plan.system_class else bool(system.servers())
-        carrier = TcpProxy(plan.nodes, numbers, is_private=is_private)
+        carrier = TcpProxy(plan.nodes, ports, is_private=is_private)
     with carrier:
-        data = {node: Path(folder.data_directory(node)) for node in plan.nodes}
-        write_instructions(plan.experiment, carrier, data)
+        data_folders = {node: Path(folder.data_directory(node)) for node in plan.nodes}
+        write_instructions(plan.experiment, carrier, data_folders)
         yield carrier
 
 
@@ -62,20 +69,21 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
 def mount_disks(plan: Plan, folder: RunFolder) -> Iterator[str]:
     """Mount disks that can lose power, if a fault needs them.
 
-    If this machine cannot do that, raise Missing. A stepwise run can skip the fault, so yield the reason instead.
+    Yield "" on success. If this machine cannot mount them, raise MissingRequirement. A stepwise run, which tries its
+    faults one at a time, can skip the power cut. For such a run, yield the reason instead of raising it.
     """
     if not plan.loses_power:
         yield ""
         return
 
     with ExitStack() as stack:
-        why_not = enter_namespace() if os.geteuid() == 0 else ""
+        why_not = enter_mount_namespace() if os.geteuid() == 0 else ""
         if not why_not:
             data_folders = [Path(folder.data_directory(node)) for node in plan.nodes]
             try:
-                stack.enter_context(disks(data_folders))
-            except Missing as missing:
+                stack.enter_context(mount_power_cut_disks(data_folders))
+            except MissingRequirement as missing:
                 why_not = str(missing)
         if why_not and not plan.experiment.stepwise:
-            raise Missing(why_not)
+            raise MissingRequirement(why_not)
         yield why_not

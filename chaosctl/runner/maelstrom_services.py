@@ -1,7 +1,10 @@
-"""Maelstrom's built-in services lin-kv, seq-kv, lww-kv and lin-tso, which any node may call.
+"""Maelstrom's built-in services, which any node may call: three key-value stores and a source of timestamps.
 
-They live in the runner, never crash and never lose data. Their messages cross the network, so message faults apply.
-Unlike in Maelstrom, a partition can isolate a service, but only if it names the service.
+Maelstrom is Jepsen's workbench for distributed systems, and chaosctl runs programs that were written for it. They
+address the services as lin-kv, seq-kv, lww-kv and lin-tso. The stores offer read, write and cas (compare and set).
+
+The services live in the runner, never crash and never lose data. Their messages cross the network, so message faults
+apply. Unlike in Maelstrom, a partition can isolate a service, but only if it names the service.
 
 As in Maelstrom, a missing field means null, because many JSON libraries omit nulls. Error texts are Maelstrom's too,
 because some programs match on them.
@@ -17,7 +20,10 @@ import msgspec
 from chaosctl.node.messages import ErrorCode
 
 OLDEST_SHARE = 0.5
-"""Share of seq-kv reads that return the oldest allowed state. Frequent readers would otherwise rarely be stale."""
+"""Share of seq-kv reads that return the oldest state that the client may see.
+
+A client never goes back in time. With uniform choices alone, one that reads often would soon see only fresh values.
+"""
 
 KEPT_STATES = 32
 """Number of recent states that a seq-kv read may observe, as in Maelstrom."""
@@ -26,6 +32,11 @@ REPLICAS = 2
 """Replicas of lww-kv, as in Maelstrom."""
 
 Body = dict[str, Any]
+"""The body of a message, as decoded JSON."""
+
+_ABSENT = object()
+"""Stands for no value: the key does not exist, or a request writes nothing. None would not do, since null is a value.
+"""
 
 
 class Service(Protocol):
@@ -35,7 +46,7 @@ class Service(Protocol):
         """Return the answer, without in_reply_to."""
 
 
-def services(random: Callable[[], Random]) -> dict[str, Service]:
+def create_services(random: Callable[[], Random]) -> dict[str, Service]:
     """Return new services by node id. `random` returns their seeded generator."""
     return {"lin-kv": LinKv(), "seq-kv": SeqKv(random), "lww-kv": LwwKv(random), "lin-tso": LinTso()}
 
@@ -47,9 +58,9 @@ class LinKv:
         self.values: dict[bytes, Any] = {}
 
     def answer(self, src: str, body: Body) -> Body:  # noqa: ARG002 - the sender makes no difference.
-        reply, change = _apply(body, self.values.get(_key(body), _Absent))
-        if change is not _Absent:
-            self.values[_key(body)] = change
+        reply, new_value = _apply(body, self.values.get(_key_of(body), _ABSENT))
+        if new_value is not _ABSENT:
+            self.values[_key_of(body)] = new_value
         return reply
 
 
@@ -61,38 +72,40 @@ class SeqKv:
 
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
-        self._newest = 0
+        self._newest_state = 0
         self._versions: dict[bytes, deque[_Version]] = {}  # By key, oldest first.
-        self._seen: dict[str, int] = {}  # The last state that each client saw.
+        self._last_seen_state: dict[str, int] = {}  # The last state that each client saw.
 
     def answer(self, src: str, body: Body) -> Body:
         """Read any state since the last one that `src` saw. Changes always apply to the newest state."""
-        lowest = max(self._seen.get(src, 0), self._newest - KEPT_STATES + 1, 0)
+        oldest_allowed = max(self._last_seen_state.get(src, 0), self._newest_state - KEPT_STATES + 1, 0)
         random = self._random()
-        state = lowest if random.random() < OLDEST_SHARE else random.randint(lowest, self._newest)
+        state = oldest_allowed if random.random() < OLDEST_SHARE else random.randint(oldest_allowed, self._newest_state)
 
-        key = _key(body)
-        reply, change = _apply(body, self._value_at(key, state))
-        if change is not _Absent:  # Try again on the newest state, where a cas may fail.
-            reply, change = _apply(body, self._value_at(key, self._newest))
-            if change is not _Absent:
-                self._add_state(key, change)
-            state = self._newest
-        self._seen[src] = state
+        key = _key_of(body)
+        reply, new_value = _apply(body, self._value_at(key, state))
+        if new_value is not _ABSENT:
+            # The request changes the value, which it may do only in the newest state. So apply it again there. A cas
+            # that matched the stale value may now fail.
+            reply, new_value = _apply(body, self._value_at(key, self._newest_state))
+            if new_value is not _ABSENT:
+                self._add_state(key, new_value)
+            state = self._newest_state
+        self._last_seen_state[src] = state
         return reply
 
     def _value_at(self, key: bytes, state: int) -> object:
         for version in reversed(self._versions.get(key, ())):
             if version.time <= state:
                 return version.value
-        return _Absent
+        return _ABSENT
 
     def _add_state(self, key: bytes, value: object) -> None:
-        self._newest += 1
+        self._newest_state += 1
         versions = self._versions.setdefault(key, deque())
-        versions.append(_Version(self._newest, value))
+        versions.append(_Version(self._newest_state, value))
         # A version is needed until its successor is older than all states that can be read.
-        while len(versions) > 1 and versions[1].time <= self._newest - KEPT_STATES:
+        while len(versions) > 1 and versions[1].time <= self._newest_state - KEPT_STATES:
             versions.popleft()
 
 
@@ -109,14 +122,14 @@ class LwwKv:
         source, target = self._random().sample(range(REPLICAS), 2)
         self._merge(source, target)
 
-        chosen = self._random().randrange(REPLICAS)
-        replica = self._replicas[chosen]
-        key = _key(body)
-        current = replica[key].value if key in replica else _Absent
-        reply, change = _apply(body, current, may_create=False)
-        if change is not _Absent:
-            self._clocks[chosen] += 1
-            replica[key] = _Version(self._clocks[chosen], change)
+        index = self._random().randrange(REPLICAS)
+        replica = self._replicas[index]
+        key = _key_of(body)
+        current = replica[key].value if key in replica else _ABSENT
+        reply, new_value = _apply(body, current, may_create=False)
+        if new_value is not _ABSENT:
+            self._clocks[index] += 1
+            replica[key] = _Version(self._clocks[index], new_value)
         return reply
 
     def _merge(self, source: int, target: int) -> None:
@@ -132,13 +145,14 @@ class LinTso:
     """A linearizable timestamp oracle that counts from 0."""
 
     def __init__(self) -> None:
-        self._next = 0
+        self._next_timestamp = 0
 
     def answer(self, src: str, body: Body) -> Body:  # noqa: ARG002 - the sender makes no difference.
         if body.get("type") != "ts":
             return _not_supported(body)
-        self._next += 1
-        return {"type": "ts_ok", "ts": self._next - 1}
+        timestamp = self._next_timestamp
+        self._next_timestamp += 1
+        return {"type": "ts_ok", "ts": timestamp}
 
 
 class _Version(NamedTuple):
@@ -148,38 +162,38 @@ class _Version(NamedTuple):
     value: object
 
 
-class _Absent:
-    """Sentinel for no value. None would not do, because null is a valid value."""
-
-
-def _key(body: Body) -> bytes:
+def _key_of(body: Body) -> bytes:
+    """Return the request's key as canonical JSON. A key may be a list or an object, which Python cannot hash."""
     return msgspec.json.encode(body.get("key"), order="deterministic")
 
 
 def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, Any]:
-    """Apply a request to a key's value. Return the reply, and the new value or `_Absent` if it is unchanged."""
+    """Apply a request to a key's value. Return the reply, and the new value or `_ABSENT` if it is unchanged.
+
+    Without `may_create`, a cas ignores `create_if_not_exists`.
+    """
     match body.get("type"):
-        case "read" if value is _Absent:
-            return _missing(), _Absent
+        case "read" if value is _ABSENT:
+            return _key_does_not_exist(), _ABSENT
         case "read":
-            return {"type": "read_ok", "value": value}, _Absent
+            return {"type": "read_ok", "value": value}, _ABSENT
         case "write":
             return {"type": "write_ok"}, body.get("value")
         case "cas":
             return _cas(body, value, may_create=may_create)
         case _:
-            return _not_supported(body), _Absent
+            return _not_supported(body), _ABSENT
 
 
 def _cas(body: Body, value: Any, *, may_create: bool) -> tuple[Body, Any]:
     expected = body.get("from")
     new = body.get("to")
-    if value is _Absent:
+    if value is _ABSENT:
         if may_create and body.get("create_if_not_exists"):
             return {"type": "cas_ok"}, new
-        return _missing(), _Absent
+        return _key_does_not_exist(), _ABSENT
     if not _are_equal(value, expected):
-        return _error(ErrorCode.PRECONDITION_FAILED, f"current value {value!r} is not {expected!r}"), _Absent
+        return _error(ErrorCode.PRECONDITION_FAILED, f"current value {value!r} is not {expected!r}"), _ABSENT
     return {"type": "cas_ok"}, new
 
 
@@ -188,7 +202,7 @@ def _are_equal(left: Any, right: Any) -> bool:
     return msgspec.json.encode(left, order="deterministic") == msgspec.json.encode(right, order="deterministic")
 
 
-def _missing() -> Body:
+def _key_does_not_exist() -> Body:
     return _error(ErrorCode.KEY_DOES_NOT_EXIST, "key does not exist")
 
 

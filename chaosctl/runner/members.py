@@ -2,11 +2,19 @@
 
     down --start--> starting --init_ok--> up --kill or exit--> down
 
-Each start is a new incarnation, whose first message is `init`. That message bypasses the network, so no fault drops it.
-A node is live while it is starting or up, even if it is paused.
+Each start is a new *incarnation*, whose first message is `init`. That message bypasses the network, so no fault drops
+it. A node is *live* while it is starting or up, even if it is paused.
+
+The runtime only reports that a process has exited. `Members` knows whether a fault caused that exit or the node failed
+on its own, which the verdict must not confuse.
+
+A node runs one of three things: a *pattern*, which is an algorithm written for chaosctl; the user's own command; or an
+*adapter*, a process of chaosctl that starts a service and translates messages for it. The last two are *external*.
+
+Some workloads follow init with a *greeting*, such as Maelstrom's `topology`. The node is up once it has answered both.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal
@@ -15,16 +23,18 @@ import msgspec
 import trio
 from msgspec.structs import asdict, replace
 
-from chaosctl.errors import BUG, OWN_ERROR, REFUSED, RunError
+from chaosctl.errors import BUG_PREFIX, REFUSAL_PREFIX, USER_ERROR_PREFIX, RunError
 from chaosctl.events import TERMINATED
 from chaosctl.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 from chaosctl.linux.power_cut import cut_power
-from chaosctl.node.host import ArmedPoint, Settings
+from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.journal import Journal
+from chaosctl.runner.launch import LaunchConfig
 from chaosctl.runner.leaders import Leaders
-from chaosctl.runtimes.runtime import KILLED, Launch, Runtime
+from chaosctl.runtimes.runtime import KILLED_STATUS, Launch, Runtime
+from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
 
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""
@@ -32,13 +42,13 @@ INIT_CLIENT = "c0"
 INIT_MSG_ID = 1
 GREETING_MSG_ID = 2
 
-INIT_TIMEOUT_NS = 10_000_000_000
+INIT_TIMEOUT_NS = 10 * NS_PER_S
 """Maelstrom's timeout, in real time. Time that the node spent waiting for a CPU does not count."""
 
-MIN_INIT_WAIT_NS = 1_000_000_000
+MIN_INIT_WAIT_NS = NS_PER_S
 """A node that started less than this before the end of the run is not blamed for a missing init_ok."""
 
-MIN_RESTART_INTERVAL_NS = 100_000_000
+MIN_RESTART_INTERVAL_NS = 100 * NS_PER_MS
 """Throttles a node that is restarted automatically and keeps exiting."""
 
 
@@ -53,12 +63,18 @@ class Member(msgspec.Struct):
     """A fault has killed or terminated the process, but its exit has not been reported yet."""
     is_paused: bool = False
     disk_fault: Literal["active", "ended"] | None = None
-    """A failing disk makes a node kill itself. A paused node may do so even after the fault has ended."""
+    """Whether a disk fault has hit this incarnation, and whether that fault has ended.
+
+    A node kills itself when its disk fails, and must not be blamed for that exit. We still remember a fault that has
+    ended, because a paused node may notice the failure only when it resumes.
+    """
     is_overdue: bool = False
     """This incarnation has been reported for not answering init."""
     pending_restart: Callable[[], None] | None = None
+    """Starts the next incarnation, once the old process has exited."""
     started_ns: int = 0
     armed: list[ArmedPoint] = msgspec.field(default_factory=list)
+    """The places in the pattern's code at which a fault waits for this node. They stay armed after a restart."""
     points_seen: dict[str, int] = msgspec.field(default_factory=dict)
     """How often the node has reached each named point, over all incarnations."""
 
@@ -85,49 +101,14 @@ class Member(msgspec.Struct):
         self.disk_fault = None
 
 
-class LaunchConfig(msgspec.Struct, frozen=True):
-    """How the nodes of a run are launched."""
-
-    command: tuple[str, ...] | None
-    """None for a built-in pattern."""
-    settings: Settings
-    directory: Callable[[str], str]
-    """Maps a node to its data directory."""
-    databases: Mapping[str, str]
-    """Maps a node to the address of its database server."""
-    leader_event: str | None
-    stepped_down_event: str | None
-    restarts_by_itself: bool
-    """Whether the runner restarts a node that exits on its own."""
-    greeting: Callable[[str], dict[str, Any] | None] = lambda _node: None
-    """Maps a node to a second request, such as `topology`, that it must answer before it is up."""
-    start_timeout_ns: int = 0
-    """Extra time for a service to become ready."""
-    is_service: bool = False
-    """Whether each node is an adapter with its service, whose child processes may leave the process group."""
-    server_nodes: tuple[str, ...] = ()
-    """The databases and brokers of an application."""
-
-    def launch(self, member: Member, *, lost: int, wipe: bool) -> Launch:
-        """Return how to start a node's current incarnation. See `Members.start` for `lost` and `wipe`."""
-        settings = replace(
-            self.settings,
-            directory=self.directory(member.name),
-            database=self.databases.get(member.name, ""),
-            incarnation=member.incarnation,
-            armed=[replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed],
-            lose_tail=lost,
-        )
-        return Launch(member.name, member.incarnation, self.command, settings, wipe, leaves_group=self.is_service)
-
-
 class Members:
     """Controls the nodes, and tracks which are live and which lead."""
 
     def __init__(self, names: tuple[str, ...], config: LaunchConfig, runtime: Runtime, journal: Journal) -> None:
         self.names = names
-        self.members = {name: Member(name) for name in names}
+        self.by_name = {name: Member(name) for name in names}
         self.directory = config.directory
+        """Maps a node to its data directory."""
         self.on_start: Callable[[str], None] = lambda _name: None
         """Called as soon as a new incarnation can receive messages."""
         self.not_ready: dict[str, str] = {}
@@ -145,33 +126,31 @@ class Members:
 
     def live(self) -> list[str]:
         """Return the nodes that are up or starting, paused ones included."""
-        return [name for name, member in self.members.items() if member.is_live]
+        return [name for name, member in self.by_name.items() if member.is_live]
 
     def is_live(self, name: str) -> bool:
-        return self.members[name].is_live
+        return self.by_name[name].is_live
 
     def is_listening(self, name: str) -> bool:
-        """Return whether messages reach a node. While it starts, a pipe keeps them, but a service's port is closed."""
-        state = self.members[name].state
+        """Return whether messages reach a node.
+
+        A starting node gets them later, because its stdin keeps them. A starting service does not: its port is closed.
+        """
+        state = self.by_name[name].state
         return state == "up" or (state == "starting" and not self._config.is_service)
 
     def leaders(self) -> list[str]:
         """Return the live leaders by descending term. Within a term, the most recent comes first."""
         return self._leaders.among(self.live())
 
-    def are_settled(self) -> bool:
-        """Return whether every node that was started is up or has failed to start."""
-        started = (member for member in self.members.values() if member.incarnation >= 0)
-        return all(member.state == "up" or member.name in self.not_ready for member in started)
-
     def is_any_up(self) -> bool:
-        return any(member.state == "up" for member in self.members.values())
+        return any(member.state == "up" for member in self.by_name.values())
 
     def is_any_starting(self) -> bool:
         """Return whether an external node, which may start slowly, can still answer init in time."""
         return self.is_external and any(
             member.can_become_ready
-            for member in self.members.values()
+            for member in self.by_name.values()
             if member.state == "starting" or member.is_about_to_restart
         )
 
@@ -179,16 +158,16 @@ class Members:
         """Return whether a node has exited on its own and will not be started again."""
         return self._has_lost_node
 
-    def saw_event(self, event: Event) -> None:
+    def saw_event(self, event: EventRow) -> None:
         """Track changes of leadership, and the exit of a service after SIGTERM."""
         if event.event == self._config.leader_event:
-            if event.incarnation == self.members[event.node].incarnation:
+            if event.incarnation == self.by_name[event.node].incarnation:
                 self._leaders.add(event)
         elif event.event == self._config.stepped_down_event:
             self._leaders.discard(event.node)
         elif event.event == TERMINATED and self._config.is_service:
             self.send_control(event.node, Exit())
-            self._mark_down(self.members[event.node])
+            self._mark_down(self.by_name[event.node])
 
     # Starting, and the init handshake.
 
@@ -196,23 +175,23 @@ class Members:
         """Start these nodes, and wait until each is up or listed in `not_ready`."""
         for name in names:
             self.start(name)
-        while not self.are_settled():
+        while not self._have_all_started():
             await self._readiness_changed.wait()
             self._readiness_changed = trio.Event()
 
-    def start(self, name: str, *, lost: int = 0, wipe: bool = False) -> None:
-        """Start a node that is down. Its disk first loses the last `lost` syncs, or everything with `wipe`."""
-        member = self.members[name]
+    def start(self, name: str, *, lost_syncs: int = 0, wipe: bool = False) -> None:
+        """Start a node that is down. Its disk first loses the last `lost_syncs` syncs, or everything with `wipe`."""
+        member = self.by_name[name]
         member.begin_incarnation(self._runtime.now_ns())
-        self._journal.event(Started, node=name, incarnation=member.incarnation, wiped=wipe, lost_syncs=lost)
-        self._runtime.start(self._config.launch(member, lost=lost, wipe=wipe))
+        self._journal.event(Started, node=name, incarnation=member.incarnation, wiped=wipe, lost_syncs=lost_syncs)
+        self._runtime.start(self._make_launch(member, lost_syncs=lost_syncs, wipe=wipe))
         self._request(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
         self.on_start(name)
         self._check_init_timeout(member, member.incarnation)
 
     def saw_init_reply(self, name: str, message_type: str, in_reply_to: int | None) -> None:
         """Handle an answer to init or to the greeting. The node is up once it has answered both."""
-        member = self.members[name]
+        member = self.by_name[name]
         if member.state != "starting":
             return
         greeting = self._config.greeting(name)
@@ -231,10 +210,30 @@ class Members:
 
     def report_still_starting(self) -> None:
         """At the end of the run, report the nodes that should have answered init by now."""
-        for member in self.members.values():
+        for member in self.by_name.values():
             waited_ns = self._runtime.now_ns() - member.started_ns
             if member.state == "starting" and member.can_become_ready and waited_ns >= MIN_INIT_WAIT_NS:
-                self._report_overdue(member, f"in the {waited_ns / 1e9:.1f} s from its start to the end of the run")
+                self._report_overdue(
+                    member, f"in the {waited_ns / NS_PER_S:.1f} s from its start to the end of the run"
+                )
+
+    def _make_launch(self, member: Member, *, lost_syncs: int, wipe: bool) -> Launch:
+        """Return the runtime's instructions for the node's current incarnation."""
+        config = self._config
+        settings = replace(
+            config.settings,
+            directory=config.directory(member.name),
+            database=config.databases.get(member.name, ""),
+            incarnation=member.incarnation,
+            armed=[replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed],
+            lose_tail=lost_syncs,
+        )
+        return Launch(member.name, member.incarnation, config.command, settings, wipe, leaves_group=config.is_service)
+
+    def _have_all_started(self) -> bool:
+        """Return whether every node that was started is up or has failed to start."""
+        started = (member for member in self.by_name.values() if member.incarnation >= 0)
+        return all(member.state == "up" or member.name in self.not_ready for member in started)
 
     def _request(self, name: str, body: dict[str, Any], msg_id: int) -> None:
         """Send init or the greeting, bypassing the network."""
@@ -243,21 +242,26 @@ class Members:
 
     def _check_init_timeout(self, member: Member, incarnation: int) -> None:
         """Report a node whose init timeout has passed, or schedule another check for its deadline."""
-        is_current = member.incarnation == incarnation or self._journal.zero_ns is None
+        # During the run, a restart makes this check obsolete. Before the run, the check passes on to the newest
+        # incarnation, since `start_all` is still waiting for this node.
+        is_current = member.incarnation == incarnation or not self._journal.has_begun
         if not is_current or member.state != "starting" or member.is_paused:
             return
-        limit_ns = round(self.init_timeout_ns / self._runtime.slowdown)
-        end_ns = member.started_ns + limit_ns + self._runtime.kept_waiting_ns(member.name)
-        if self._runtime.now_ns() < end_ns:
-            self._runtime.call_at(end_ns, partial(self._check_init_timeout, member, incarnation))
+
+        # The timeout is in real time, but the runtime's clock may run in slow motion. The node also gets back the
+        # time for which a busy machine kept it from running.
+        timeout_ns = round(self.init_timeout_ns / self._runtime.slowdown)
+        deadline_ns = member.started_ns + timeout_ns + self._runtime.kept_waiting_ns(member.name)
+        if self._runtime.now_ns() < deadline_ns:
+            self._runtime.call_at(deadline_ns, partial(self._check_init_timeout, member, incarnation))
         else:
-            self._report_overdue(member, f"within {self.init_timeout_ns / 1e9:g} s (is stdout flushed?)")
+            self._report_overdue(member, f"within {self.init_timeout_ns / NS_PER_S:g} s (is stdout flushed?)")
             self._readiness_changed.set()
 
     def _report_overdue(self, member: Member, how_long: str) -> None:
         member.is_overdue = True
-        asked = "init, or the topology," if self._config.greeting(member.name) else "init"
-        self.not_ready[member.name] = f"did not answer {asked} {how_long}"
+        request_name = "init, or the topology," if self._config.greeting(member.name) else "init"
+        self.not_ready[member.name] = f"did not answer {request_name} {how_long}"
         why = f"no answer {how_long}{self._stderr_summary(member.name)}"
         self._journal.event(NoInitOk, node=member.name, incarnation=member.incarnation, why=why)
 
@@ -265,14 +269,15 @@ class Members:
 
     def kill(self, name: str) -> None:
         """Kill a node for a fault. It counts as down at once."""
-        member = self.members[name]
-        member.pending_restart = None  # Of two overlapping crashes, the later one restarts the node.
+        member = self.by_name[name]
+        # An earlier crash may be about to restart the node. Cancel that, so that it stays down until this crash ends.
+        member.pending_restart = None
         if member.is_live:
             self._kill(member)
 
     def terminate(self, name: str, grace_s: float) -> None:
         """Have the adapter send SIGTERM to its service, which stays up until it ends or `grace_s` is over."""
-        member = self.members[name]
+        member = self.by_name[name]
         if member.state != "up":  # The adapter reads no line before its service is ready.
             self.kill(name)
             return
@@ -280,25 +285,25 @@ class Members:
         member.is_exiting = True
         member.pending_restart = None
         self.send_control(name, Terminate())
-        deadline_ns = self._runtime.now_ns() + round(grace_s * 1e9)
+        deadline_ns = self._runtime.now_ns() + to_ns(grace_s)
         self._runtime.call_at(deadline_ns, partial(self._kill_if_still_exiting, member, member.incarnation))
 
-    def restart(self, name: str, *, lost: int = 0, wipe: bool = False) -> None:
+    def restart(self, name: str, *, lost_syncs: int = 0, wipe: bool = False) -> None:
         """Start a node as soon as its old process has exited. Does nothing if the node is running."""
-        member = self.members[name]
+        member = self.by_name[name]
         if member.is_exiting:
-            member.pending_restart = partial(self.start, name, lost=lost, wipe=wipe)
+            member.pending_restart = partial(self.start, name, lost_syncs=lost_syncs, wipe=wipe)
         elif member.state == "down":
-            self.start(name, lost=lost, wipe=wipe)
+            self.start(name, lost_syncs=lost_syncs, wipe=wipe)
 
     def pause(self, name: str) -> None:
-        member = self.members[name]
+        member = self.by_name[name]
         if member.is_live and not member.is_paused:
             member.is_paused = True
             self._runtime.pause(name)
 
     def resume(self, name: str) -> None:
-        member = self.members[name]
+        member = self.by_name[name]
         if member.is_paused:
             member.is_paused = False
             if member.is_live:
@@ -311,22 +316,22 @@ class Members:
 
     def break_disk(self, name: str) -> None:
         """Note the start of a disk fault, so that the node is not blamed if it kills itself."""
-        self.members[name].disk_fault = "active"
+        self.by_name[name].disk_fault = "active"
 
     def repair_disk(self, name: str) -> None:
         """Note the end of the disk fault. If the node still exits because of it, it is restarted."""
-        member = self.members[name]
+        member = self.by_name[name]
         if member.disk_fault == "active":
             member.disk_fault = "ended"
 
     def arm(self, name: str, point: ArmedPoint) -> None:
         """Arm a named point for this incarnation and those to come."""
-        self.members[name].armed.append(point)
+        self.by_name[name].armed.append(point)
         self.send_control(name, Arm(**asdict(point)))
 
     def disarm(self) -> None:
         """Disarm all named points on all nodes."""
-        for name, member in self.members.items():
+        for name, member in self.by_name.items():
             if member.armed:
                 member.armed.clear()
                 self.send_control(name, Disarm())
@@ -350,18 +355,19 @@ class Members:
 
     def exited(self, name: str, incarnation: int, status: int) -> None:
         """Record the exit of a process and do any pending restart. Raises RunError if the node refused to run."""
-        member = self.members[name]
+        member = self.by_name[name]
         if incarnation != member.incarnation:
             return
-        if unread := self._runtime.inbox_left(name):
+        if unread := self._runtime.unread_line_count(name):
             self._journal.event(Unread, node=name, count=unread)
-        if member.is_exiting or (member.disk_fault and status == KILLED):
+        if member.is_exiting or (member.disk_fault and status == KILLED_STATUS):
             self._exited_by_fault(member, status)
         else:
             self._exited_on_its_own(member, status)
 
     def _exited_by_fault(self, member: Member, status: int) -> None:
-        # A disk fault restarts its nodes when it ends. It has missed a node that exits only afterwards.
+        # When a disk fault ends, it restarts the nodes that are down. If this node was still running then and has
+        # killed itself only now, no fault will restart it, so we do.
         missed_its_restart = member.disk_fault == "ended" and not member.is_exiting
         self._journal.event(Exited, node=member.name, incarnation=member.incarnation, status=status, expected=True)
         self._mark_down(member)
@@ -378,20 +384,27 @@ class Members:
         self._mark_down(member)
         self._restart_if_pending(member)
 
-        self._has_lost_node = not self._config.restarts_by_itself
-        when = " before it answered init" if was_starting else ""
-        why = f"ended{when} ({_status_text(status)}){self._stderr_summary(member.name)}"
-        self._journal.event(Died, node=member.name, status=status, why=why)
-        own_error = self._exit_reason(member.name, OWN_ERROR)
-        cause = f"{OWN_ERROR}{own_error}" if own_error else _status_text(status)
-        if was_starting:
-            step = "it was ready" if self._config.is_service else "answering init"
-            self.not_ready[member.name] = f"ended before {step} ({cause})"
-        elif not self._config.restarts_by_itself:
-            self.not_ready[member.name] = f"ended before all nodes were ready ({cause})"
-        if self._config.restarts_by_itself and member.state == "down":
+        self._report_death(member.name, status, was_starting=was_starting)
+
+        if not self._config.restarts_after_exit:
+            self._has_lost_node = True
+        elif member.state == "down":
             self._schedule_restart(member)
         self._readiness_changed.set()
+
+    def _report_death(self, name: str, status: int, *, was_starting: bool) -> None:
+        """Record the problem, and keep its cause for the error message in case the system does not start."""
+        when = " before it answered init" if was_starting else ""
+        why = f"ended{when} ({_status_text(status)}){self._stderr_summary(name)}"
+        self._journal.event(Died, node=name, status=status, why=why)
+
+        user_error = self._exit_reason(name, USER_ERROR_PREFIX)
+        cause = f"{USER_ERROR_PREFIX}{user_error}" if user_error else _status_text(status)
+        if was_starting:
+            step = "it was ready" if self._config.is_service else "answering init"
+            self.not_ready[name] = f"ended before {step} ({cause})"
+        elif not self._config.restarts_after_exit:
+            self.not_ready[name] = f"ended before all nodes were ready ({cause})"
 
     def _record_unexpected_exit(self, member: Member, status: int) -> None:
         """Record an exit with its likely cause. Raises RunError if the node refused to run."""
@@ -404,9 +417,9 @@ class Members:
             expected=False,
             was_starting=member.state == "starting",
             error=self._runtime.stderr_excerpt(name).cause,
-            bug=self._exit_reason(name, BUG) or None,
+            bug=self._exit_reason(name, BUG_PREFIX) or None,
         )
-        if refusal := self._exit_reason(name, REFUSED):
+        if refusal := self._exit_reason(name, REFUSAL_PREFIX):
             raise RunError(f"{name} ended: {refusal}")
 
     def _mark_down(self, member: Member) -> None:
@@ -420,8 +433,12 @@ class Members:
         self._runtime.call_at(at_ns, partial(self._restart_after_servers, member))
 
     def _restart_after_servers(self, member: Member) -> None:
-        """Restart when no server is starting. A program that exits without its server would take that server's CPU."""
-        if any(self.members[server].state == "starting" for server in self._config.server_nodes):
+        """Restart a program once no database or broker is starting.
+
+        Many programs exit at once if their server is not there. Restarting them again and again would take the CPU from
+        the server that they are waiting for.
+        """
+        if any(self.by_name[server].state == "starting" for server in self._config.server_nodes):
             at_ns = self._runtime.now_ns() + MIN_RESTART_INTERVAL_NS
             self._runtime.call_at(at_ns, partial(self._restart_after_servers, member))
         else:
@@ -429,19 +446,25 @@ class Members:
 
     def _restart_if_pending(self, member: Member) -> None:
         """Do the pending restart, unless a crash has cancelled it."""
-        launch, member.pending_restart = member.pending_restart, None
-        if launch is not None and member.state == "down":
-            launch()
+        restart = member.pending_restart
+        member.pending_restart = None
+        if restart is not None and member.state == "down":
+            restart()
 
     def _exit_reason(self, name: str, prefix: str) -> str:
-        """Return the rest of a pattern's or adapter's last stderr line, if it starts with `prefix`."""
-        is_ours = not self.is_external or self._config.is_service
-        last = self._runtime.stderr_excerpt(name).last
-        return last.removeprefix(prefix) if is_ours and last.startswith(prefix) else ""
+        """Return the rest of the node's last stderr line if it starts with `prefix`, and otherwise "".
+
+        Patterns and adapters use such prefixes to say why they exit: a bug in chaosctl, an error in the user's code, or
+        a refusal to run.
+        """
+        if self.is_external and not self._config.is_service:
+            return ""  # The user's command could print any prefix.
+        last_line = self._runtime.stderr_excerpt(name).last
+        return last_line.removeprefix(prefix) if last_line.startswith(prefix) else ""
 
     def _stderr_summary(self, name: str) -> str:
         """Return a clause that quotes the first and last stderr line, or "" if there is no output."""
-        if bug := self._exit_reason(name, BUG):
+        if bug := self._exit_reason(name, BUG_PREFIX):
             return f" by a bug in chaosctl: {bug}"
         stderr = self._runtime.stderr_excerpt(name)
         if not stderr.first:

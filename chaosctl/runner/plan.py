@@ -2,9 +2,15 @@
 
 The experiment holds what the file says. Defaults that depend on the pattern or the network are derived here, so that
 the runner, the checks and the reports use the same values. Times are in seconds unless a name ends in `_ns`.
+
+The system under test is a *pattern* (an algorithm written for chaosctl), the user's command, or one or more services.
+Several properties give the lengths of a run's phases:
+
+    | workload with faults | workload without faults | no requests | final reads of the data |
+      experiment.duration    grace                     settle
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, NamedTuple
@@ -15,23 +21,23 @@ from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.placement import NodesByRole, find_serving_nodes, place_roles
 from chaosctl.experiment.timeouts import Timeouts
-from chaosctl.faults.targets import words_of
+from chaosctl.faults.targets import target_names
 from chaosctl.history.recording import RunInfo
-from chaosctl.node.host import Settings
 from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
-from chaosctl.registry import is_own_file
-from chaosctl.runner.members import LaunchConfig
 from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
-from chaosctl.verdict.machine import SCRIPT
+from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.user_code import is_user_file
+from chaosctl.verdict.machine import SCRIPT_ORDER_KEY
 from chaosctl.workloads.application import ApplicationWorkload
 from chaosctl.workloads.workload import Workload
 
 MAX_SCRIPT_DELAY_S = 0.005
-"""Scripts rely on the order of messages, which a few longer delays would change."""
+"""The longest stall of a process that a scripted workload tolerates. A longer one could reorder its messages."""
 
 DEFAULT_GRACE_S = 2.0
-"""The grace period for the user's nodes."""
+"""The default `grace` for any system other than a pattern, whose recovery time chaosctl does not know."""
 
 RECOVERY_TIMEOUT_S = 30.0
 """The default `recovery_timeout` for the user's nodes."""
@@ -49,15 +55,13 @@ MAX_EVENTS_PER_REQUEST = 50
 """Simulated events per node that a request may cause; the patterns need up to 15."""
 
 MIN_ANSWER_TIME_S = 0.005
-"""Used to estimate the request rate of a closed-loop workload."""
+"""A workload without a `rate` sends each request after the last answer. We assume that this takes at least so long."""
 
-MAX_EVENTS_PER_S = 10**9
+MAX_EVENTS_PER_S = NS_PER_S
+"""The virtual clock cannot count more than one event per nanosecond."""
 
 NEVER_NS = 2**62
 """A time that no run reaches."""
-
-Placement = dict[str, tuple[str, ...]]
-"""The nodes of each role."""
 
 
 class TimeLimit(NamedTuple):
@@ -75,8 +79,8 @@ class Plan:
     seed: int
     pattern: Pattern | None
     """None for a command or a service."""
-    placement: Placement
-    served: tuple[str, ...]
+    placement: NodesByRole
+    serving_nodes: tuple[str, ...]
     """The nodes that clients talk to."""
     workload: Workload
 
@@ -123,21 +127,24 @@ class Plan:
     def small_disks(self) -> frozenset[str]:
         """The servers whose disks a fault will fill."""
         disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
-        targets = {name for fault in disk_faults for name in words_of(fault.target)}
+        targets = {name for fault in disk_faults for name in target_names(fault.target)}
         return frozenset(server_of(node) for node in self.servers) & targets
 
     @property
     def loses_power(self) -> bool:
         """Whether a fault cuts the power of a service."""
-        cuts = any(getattr(fault, "disk", None) == POWER_CUT for fault in self.experiment.faults)
-        return cuts and self.experiment.system.has_services
+        has_power_cut = any(getattr(fault, "disk", None) == POWER_CUT for fault in self.experiment.faults)
+        return has_power_cut and self.experiment.system.has_services
 
     # The phases of the run.
 
     @property
     def faults_end_ns(self) -> int:
-        """The run time at which all faults end. A stepwise run has none, since it waits for each recovery."""
-        return NEVER_NS if self.experiment.stepwise else round(self.experiment.duration * 1e9)
+        """The run time at which all faults end.
+
+        A *stepwise* run waits for the system to recover after each fault, so it has no such time in advance.
+        """
+        return NEVER_NS if self.experiment.stepwise else to_ns(self.experiment.duration)
 
     @property
     def grace(self) -> float:
@@ -151,6 +158,7 @@ class Plan:
         """Seconds that chaosctl waits at most for the system to recover."""
         if self.experiment.recovery_timeout is not None:
             return self.experiment.recovery_timeout
+        # An attempt that gets no answer takes a whole client timeout, so leave time for several attempts.
         default_s = RECOVERY_MARGIN * self.recovery_s if self.pattern else RECOVERY_TIMEOUT_S
         return max(default_s, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
 
@@ -177,8 +185,9 @@ class Plan:
         if self.pattern is None:
             return 0.0
         settle_s = self.pattern.settle
-        if settle_s is None and is_own_file(self.experiment.system.pattern):
-            # It may replicate in the background. Without a wait, its last writes would look lost.
+        if settle_s is None and is_user_file(self.experiment.system.pattern):
+            # The user's own pattern does not say how long it needs. It may replicate in the background, and then its
+            # last writes would look lost without a wait. So we take the longer of the two times that we know.
             settle_s = max(self.pattern.grace, self.workload.settle)
         return settle_s + self.extra_recovery_s if settle_s else 0.0
 
@@ -192,18 +201,19 @@ class Plan:
     @property
     def shortest_timeout(self) -> TimeLimit:
         """The shortest timeout of any client or node."""
-        waits = [TimeLimit(self.experiment.workload.timeout, "workload.timeout")]
+        timeouts = [TimeLimit(self.experiment.workload.timeout, "workload.timeout")]
         if not self.can_run_slower:
+            # An external program has timeouts that the file does not show, so we assume a typical one.
             assumed_s = self.system_class.failure_timeout_s if self.system_class else DEFAULT_FAILURE_TIMEOUT_S
-            return min([*waits, TimeLimit(assumed_s, "")])
-        waits += [TimeLimit(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
-        return min(wait for wait in waits if wait.seconds > 0)
+            return min([*timeouts, TimeLimit(assumed_s, "")])
+        timeouts += [TimeLimit(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
+        return min(wait for wait in timeouts if wait.seconds > 0)
 
     @property
     def shortest_delay(self) -> TimeLimit:
         """The shortest stall of a process that can change the outcome."""
         if self.can_run_slower and self.experiment.workload.script:
-            return min(self.shortest_timeout, TimeLimit(MAX_SCRIPT_DELAY_S, SCRIPT))
+            return min(self.shortest_timeout, TimeLimit(MAX_SCRIPT_DELAY_S, SCRIPT_ORDER_KEY))
         return self.shortest_timeout
 
     @property
@@ -218,64 +228,17 @@ class Plan:
 
     @property
     def events_per_s(self) -> int:
-        """The mean event rate above which a simulation counts as a runaway and is stopped."""
+        """The mean event rate above which a simulation counts as a runaway and is stopped.
+
+        This is a generous upper bound: every node talks to every other at full speed, and takes part in every request.
+        """
         workload = self.experiment.workload
-        requests = workload.rate
-        if requests is None:
-            requests = workload.client_count(len(self.served)) / MIN_ANSWER_TIME_S
-        nodes = len(self.nodes)
-        per_node = nodes * MAX_EVENTS_PER_LINK + requests * MAX_EVENTS_PER_REQUEST
-        return min(MAX_EVENTS_PER_S, round(nodes * per_node))
-
-    # Input for the nodes.
-
-    def launch_config(
-        self,
-        directory: Callable[[str], str],
-        *,
-        origin_ns: int,
-        slowdown: float,
-        databases: Mapping[str, str],
-        broker: str,
-    ) -> LaunchConfig:
-        """Return how nodes are launched. `databases` and `broker` are the addresses of their servers."""
-        system = self.experiment.system
-        pattern = system.pattern or ""
-        settings = Settings(
-            pattern=str(self.experiment.code.folder / pattern) if is_own_file(pattern) else pattern,
-            placement={role: list(hosts) for role, hosts in self.placement.items()} or None,
-            options=self.timeouts.options,
-            broken=system.broken,
-            seed=self.seed,
-            origin_ns=origin_ns,
-            slowdown=slowdown,
-            events=True,
-            disk_sync=self.experiment.disk.sync,
-            broker=broker,
-        )
-        leader_event, stepped_down_event = self.leader_events
-        return LaunchConfig(
-            command=self._command(),
-            settings=settings,
-            directory=directory,
-            databases=databases,
-            leader_event=leader_event,
-            stepped_down_event=stepped_down_event,
-            restarts_by_itself=system.on_exit == "restart",
-            start_timeout_ns=round(system.start_timeout * 1e9),
-            is_service=system.has_services,
-            server_nodes=tuple(system.servers()),
-            greeting=self.workload.greeting,
-        )
-
-    def _command(self) -> tuple[str, ...] | None:
-        """Return the argv of every node; None for a built-in pattern."""
-        system = self.experiment.system
-        if system.has_services:
-            from chaosctl.adapter.adapter import command  # noqa: PLC0415 - only services need it.
-
-            return command()
-        return tuple(system.command) if system.command else None
+        requests_per_s = workload.rate
+        if requests_per_s is None:
+            requests_per_s = workload.client_count(len(self.serving_nodes)) / MIN_ANSWER_TIME_S
+        node_count = len(self.nodes)
+        events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST
+        return min(MAX_EVENTS_PER_S, round(node_count * events_per_node))
 
     # Input for checks and metrics.
 
@@ -305,7 +268,7 @@ class Plan:
             stepped_down_event=stepped_down_event,
             timeout=workload.timeout,
             grace=self.grace,
-            settle_needed_ns=round(self._pattern_settle_s * 1e9),
+            settle_needed_ns=to_ns(self._pattern_settle_s),
             load_end_ns=load_end_ns,
             end_ns=end_ns,
             server_nodes=tuple(system.servers()),
@@ -317,7 +280,7 @@ class Plan:
             election_messages=pattern.election_messages if pattern else (),
             election_quorum=election_quorum,
             members=self._quorum_members(),
-            lingers=options.lingers() if options else 0.0,
+            lingers=options.minority_serving_s() if options else 0.0,
             is_closed_loop=workload.rate is None and not workload.script,
             states=dict(pattern.states) if pattern else {},
             is_simulated=is_simulated,
@@ -345,7 +308,11 @@ class Plan:
 
 
 def check_names(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
-    """Return the checks of a run without duplicates: the implicit ones, and those that the file names."""
+    """Return the checks of a run without duplicates: those that the file names, and those that it gets anyway.
+
+    A pattern always gets its own checks. Any other system gets "answers" and "progress" only if the file expects
+    something, so a file without expectations has no checks at all.
+    """
     expect = experiment.expect
     names = [*expect.checks, *expect.violates]
     if expect.effects:
@@ -361,35 +328,24 @@ def make_plan(
     experiment: Experiment,
     seed: int,
     pattern: Pattern | None,
-    workload: Callable[[str], type[Workload]],
+    load_workload: Callable[[str], type[Workload]],
 ) -> Plan:
-    """Return the plan for a validated experiment. `workload` looks up a workload class by name.
+    """Return the plan for a validated experiment. `load_workload` looks up a workload class by name.
 
     Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
     """
     experiment.code.activate()
     system = experiment.system
-    services = system.replicas() if experiment.is_application else {}
-    hosts = pattern.place(system.node_names(), system.roles) if pattern else services
-    placement = {role: tuple(names) for role, names in hosts.items()}
-    served = _serving_nodes(experiment, pattern, placement)
+    placement = place_roles(experiment, pattern)
+    serving_nodes = find_serving_nodes(experiment, pattern)
 
-    workload_class = workload(_workload_kind(experiment, pattern))
+    workload_class = load_workload(_workload_kind(experiment, pattern))
     options = _inherited_options(experiment, pattern, workload_class) | experiment.workload.options
-    instance = workload_class(workload_class.Options(**options), served, placement)
-    if isinstance(instance, ApplicationWorkload):
-        instance.declare(system.all_services())
-    _check_script(experiment, instance)
-    return Plan(experiment, seed, pattern, placement, served, instance)
-
-
-def _serving_nodes(experiment: Experiment, pattern: Pattern | None, placement: Placement) -> tuple[str, ...]:
-    """Return the nodes that clients talk to."""
-    if experiment.is_application:
-        return tuple(node for name in experiment.system.serving() for node in placement[name])
-    if pattern is not None and pattern.serving_role:
-        return placement[pattern.serving_role]
-    return tuple(experiment.system.node_names())
+    workload = workload_class(workload_class.Options(**options), serving_nodes, placement)
+    if isinstance(workload, ApplicationWorkload):
+        workload.declare(system.all_services())
+    _check_script(experiment, workload)
+    return Plan(experiment, seed, pattern, placement, serving_nodes, workload)
 
 
 def _workload_kind(experiment: Experiment, pattern: Pattern | None) -> str:
@@ -402,7 +358,7 @@ def _inherited_options(experiment: Experiment, pattern: Pattern | None, workload
     if pattern is None:
         return {}
     options = pattern.options(**experiment.system.options)
-    return {name: getattr(options, name) for name in workload.Options.of_pattern}
+    return {name: getattr(options, name) for name in workload.Options.inherited_from_pattern}
 
 
 def _check_script(experiment: Experiment, workload: Workload) -> None:
@@ -411,6 +367,8 @@ def _check_script(experiment: Experiment, workload: Workload) -> None:
         try:
             workload.scripted(step.f, step.value)
         except ValueError as error:
-            diagnostics.append(Diagnostic(experiment.name, 0, 0, f"workload.script[{number}].value", str(error)))
+            diagnostics.append(
+                Diagnostic(experiment.name, line=0, column=0, path=f"workload.script[{number}].value", what=str(error))
+            )
     if diagnostics:
         raise BadInput(diagnostics)

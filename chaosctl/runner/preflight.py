@@ -1,7 +1,15 @@
 """Tries a service before the run, so that an error in the file never becomes a verdict about the service.
 
-Each operation must succeed once, and a value that was written must be read back. These operations are part of the
-history, at time 0: later reads may see what they wrote.
+The file says how to turn each operation into a request, and where the answer has its value. If it names the wrong
+field, every read seems empty, and the checks would report lost data. So before any fault, each operation must succeed
+once, and a value that was written must be read back. For a key-value store, the preflight sends:
+
+    write k = 2, read k            the read must find 2
+    cas k from 2 to 3, read k      if k has changed, the answer must count as a success
+    cas k from 1 to 4, read k      if k has not changed, the answer must count as a failure
+    read another key               the file must understand how the service says "no such key"
+
+These operations are part of the history, at time 0, because later reads may see what they wrote.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
@@ -13,7 +21,7 @@ import trio
 
 from chaosctl.adapter.expectation import Expectation, Shape
 from chaosctl.errors import RunError
-from chaosctl.experiment.model import System
+from chaosctl.experiment.model import SystemTable
 from chaosctl.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.text import as_sentence
@@ -41,17 +49,21 @@ WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 
 
 class Preflight:
-    """Sends operations one at a time. `finish` waits for the outcome, which must be passed to `saw_outcome`."""
+    """Sends operations one at a time. The outcome of each must be passed to `saw_outcome`."""
 
     def __init__(
-        self, system: System, workload: Workload, clients: Clients, finish: Callable[[], Awaitable[None]]
+        self,
+        system: SystemTable,
+        workload: Workload,
+        clients: Clients,
+        finish_operations: Callable[[], Awaitable[None]],
     ) -> None:
-        name = system.serving()[0]  # All of them have the operations of the same workload.
+        name = system.client_facing_services()[0]  # All of them have the operations of the same workload.
         self._service = system.all_services()[name]
-        self._table = ".".join(system.path_of(name))
+        self._table_path = ".".join(system.path_of(name))
         self._workload = workload
         self._clients = clients
-        self._finish = finish
+        self._finish_operations = finish_operations
         self._http_requests = self._service.operations  # Empty if `service.kind` names a driver.
         self._written_values: list[Any] = []
         self._deadline = 0.0
@@ -61,7 +73,7 @@ class Preflight:
         """Try all operations. Raises RunError if the file does not fit the service, or it does not serve in time."""
         self._deadline = trio.current_time() + self._service.start_timeout
         untried = set(self._http_requests or self._workload.operations)
-        if self._service.endpoints:
+        if self._service.endpoints:  # chaosctl did not start this service, so it may have old data.
             await self._expect_empty()
         if "write" in untried:
             untried -= await self._try_register(random)
@@ -69,6 +81,8 @@ class Preflight:
 
     def saw_outcome(self, row: Operation) -> None:
         self._last_outcome = row
+
+    # What is tried.
 
     async def _expect_empty(self) -> None:
         """Raise RunError if the counter or queue of a running service has data from earlier."""
@@ -87,7 +101,7 @@ class Preflight:
             invocation = self._workload.next(0, random)
             if invocation is None:
                 return
-            if not await self._try(invocation):
+            if not await self._try_operation(invocation):
                 continue
             is_first_enqueue = invocation.f == "enqueue" and "enqueue" in untried
             if is_first_enqueue and self._http_requests:
@@ -98,16 +112,19 @@ class Preflight:
     async def _try_register(self, random: Random) -> set[str]:
         """Write a key and read it back, then try `cas` on it. Return the operations that need no other try."""
         writes = self._draw_writes(random)
-        skipped = next(writes, None)  # Its value is 1, which in an answer would look like a version or a count.
+        # The first write has the value 1. If we sent it, a read could seem to work although the file names a field
+        # with a version or a count. So we skip it, and later use 1 as a value that the key never had.
+        unsent_write = next(writes, None)
         write = await self._write_once(writes)
-        if skipped is None or write is None:
+        if unsent_write is None or write is None:
             return set()
+
         key, value = write.value
         was_read = await self._read_back("write", self._follow_up("read", key))
 
         options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
         if "cas" in self._http_requests and options.cas:
-            await self._try_both_cas_outcomes(key, value, _value_of(skipped), map(_value_of, writes))
+            await self._try_both_cas_outcomes(key, value, _value_of(unsent_write), map(_value_of, writes))
         other_key = (key + 1) % options.keys
         await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
         return {"write", "read"} if was_read else {"write"}
@@ -122,7 +139,7 @@ class Preflight:
     async def _write_once(self, writes: Iterator[Invocation]) -> Invocation | None:
         """Send writes until the service serves one. Return it, unless the service refused it."""
         for write in writes:
-            if await self._try(write):
+            if await self._try_operation(write):
                 return write if _is_ok(self._last_outcome) else None
         return None
 
@@ -146,7 +163,7 @@ class Preflight:
             return
         if self._http_requests["cas"].success is not None and await self._wait_for_value(key, new):
             raise RunError(
-                f"{self._table}.operations.cas: {row.error[-1]}, but the value has changed. Correct `success`."
+                f"{self._table_path}.operations.cas: {row.error[-1]}, but the value has changed. Correct `success`."
             )
 
     async def _try_mismatching_cas(self, key: int, old: int, new: int) -> None:
@@ -154,9 +171,11 @@ class Preflight:
         row = await self._send(self._follow_up("cas", [key, [old, new]]))
         if _is_ok(row) and not await self._wait_for_value(key, new):
             raise RunError(
-                f"{self._table}.operations.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
+                f"{self._table_path}.operations.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
                 "Say which body means success, such as success = true or success = { succeeded = true }."
             )
+
+    # How one operation is sent.
 
     async def _wait_for_value(self, key: int, value: int) -> bool:
         """Return whether a key shows this value within MAX_READS reads."""
@@ -168,9 +187,13 @@ class Preflight:
         return False
 
     async def _read_back(self, change: str, read: Invocation) -> bool:
-        """Read until a value comes; False if a read fails. Raises RunError if none comes, as with a wrong path."""
+        """Repeat `read` until it finds the value that the operation `change` has stored. Return False if a read fails.
+
+        Raises RunError if all reads succeed but none has a value, as when the file names the wrong field.
+        """
         for attempt in range(1, MAX_READS + 1):
-            row = await self._send(read, after=change if attempt == MAX_READS else "")
+            is_last_attempt = attempt == MAX_READS  # Until then, the value may still be on its way to this replica.
+            row = await self._send(read, must_find_value_of=change if is_last_attempt else "")
             if not _is_ok(row):
                 return False
             value = _value_of(row) if read.f == "read" else row.value
@@ -179,10 +202,12 @@ class Preflight:
             await trio.sleep(READ_RETRY_S)
         raise RunError(f"a {read.f} found no value, but clients have written {self._written_values[-1]}")
 
-    async def _try(self, invocation: Invocation) -> bool:
+    async def _try_operation(self, invocation: Invocation) -> bool:
         """Return whether the service served an operation, after a pause if not. Raises RunError past the deadline."""
         row = await self._send(invocation)
-        may_refuse = invocation.f != "release"  # Its owner has just acquired the lock.
+        # A refusal, such as a conflict, shows that the operation works. But a release comes from the client that has
+        # just acquired the lock, so a correct service has no reason to refuse it.
+        may_refuse = invocation.f != "release"
         if _is_ok(row) or (may_refuse and _error_name(row) in ORDINARY_REFUSALS):
             return True
         if trio.current_time() > self._deadline:
@@ -192,24 +217,32 @@ class Preflight:
         await trio.sleep(RETRY_S)
         return False
 
-    async def _send(self, invocation: Invocation, after: str = "") -> Operation | None:
-        """Return the outcome of one operation. `after` names an earlier operation whose value it must find."""
+    async def _send(self, invocation: Invocation, must_find_value_of: str = "") -> Operation | None:
+        """Send one operation, and return its outcome. Raises RunError if the file does not fit the service.
+
+        With `must_find_value_of`, such as "write", an answer without the value of that earlier operation is an error.
+        """
         if field := WRITTEN_FIELDS.get(invocation.f):
             self._written_values.append(self._workload.request(invocation)[field])
         if self._http_requests:
-            invocation = self._with_expectation(invocation, after)
+            invocation = self._with_expectation(invocation, must_find_value_of)
         self._last_outcome = None
-        self._clients.script(invocation)
-        await self._finish()
+        self._clients.send_scripted(invocation)
+        await self._finish_operations()
         row = self._last_outcome
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
-            error = row.error[1]  # The adapter of an HTTP service names the key to correct itself.
+            # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
+            error = row.error[1]
             raise RunError(f"system.service.kind: {as_sentence(error)}" if self._service.kind else error)
         return row
 
     def _with_expectation(self, invocation: Invocation, after: str) -> Invocation:
-        """Attach what the answer should contain. Only the adapter sees the HTTP body, and can explain a mismatch."""
-        shape = self._shape(invocation.f)
+        """Attach what the answer should contain.
+
+        The *adapter*, which turns operations into HTTP requests, does the comparison. Only it sees the HTTP body, so
+        only it can explain a mismatch.
+        """
+        shape = self._expected_shape(invocation.f)
         expected = msgspec.to_builtins(Expectation(shape, self._written_values, after)) if shape else {}
         return msgspec.structs.replace(invocation, extra={"preflight": expected})
 
@@ -218,7 +251,7 @@ class Preflight:
         node = self._last_outcome.node if self._last_outcome else None
         return msgspec.structs.replace(self._workload.scripted(operation, value), node=node)
 
-    def _shape(self, operation: str) -> Shape | None:
+    def _expected_shape(self, operation: str) -> Shape | None:
         """Return what kind of value an operation returns; None if it need not return any."""
         match operation:
             case "txn":

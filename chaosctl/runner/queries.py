@@ -1,7 +1,11 @@
-"""Runs the queries of `[expect.effects]` and `[expect.pending]`, each in the adapter of the service that it asks.
+"""Reads the state of an application with the queries of `[expect.effects]` and `[expect.pending]`.
 
-Only adapters are inside the application's network. Queries and results bypass the faults, and are no operations of the
-history. A result comes back in a file, because it may be longer than a line of the node protocol.
+An *effect* query lists the IDs of the requests that have had some effect, such as a row in the table of payments. A
+*pending* query counts unfinished work, such as the messages in a queue.
+
+Each service runs beside an *adapter*, a process of chaosctl. Only adapters are inside the application's network, so the
+runner asks them to run the queries. Queries and results bypass the faults, and are not operations of the history. A
+result comes back in a file, because it may be longer than a line of the node protocol.
 """
 
 from itertools import count
@@ -12,11 +16,14 @@ import msgspec
 from chaosctl.adapter.query import MAX_QUERY_S, QueryRequest, QueryResult
 from chaosctl.errors import RunError
 from chaosctl.experiment.application import services_for
-from chaosctl.experiment.model import Query
+from chaosctl.experiment.model import QueryTable
 from chaosctl.history.effects import Reading
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
+from chaosctl.units import to_ns
+
+MAX_QUOTED_CHARS = 60
 
 
 class Queries:
@@ -26,48 +33,53 @@ class Queries:
         self._plan = plan
         self._members = members
         self._clock = clock
-        self._existing: dict[str, set[str]] = {}
-        self._numbers = count()
+        self._existing_ids: dict[str, set[str]] = {}
+        self._file_numbers = count()
 
     async def ignore_existing_ids(self) -> None:
         """Leave the current IDs, such as seed data, out of later readings. Raises RunError if a query fails."""
         reading = await self.read(with_pending=False)  # A queue may not exist before its first message.
         if reading.error:
             raise RunError(reading.error)
-        self._existing = {effect: set(ids) for effect, ids in reading.effects.items()}
+        self._existing_ids = {effect: set(ids) for effect, ids in reading.effects.items()}
 
     async def read(self, *, with_pending: bool = True) -> Reading:
-        """Run all queries. Pending work comes first, so that work which ends meanwhile is seen in one or the other."""
+        """Run all queries, and return their results or the first error.
+
+        The pending work is read first. A job that ends between two queries then shows up as pending, as an effect, or
+        as both. In the other order it could show up in neither, and would look lost.
+        """
         expect = self._plan.experiment.expect
         reading = Reading()
         pending_queries = expect.pending if with_pending else {}
         for name, query in pending_queries.items():
-            result = await self._ask(query)
+            result = await self._run_query(query)
             error = result.error or _why_not_one_number(result)
             if error:
                 return Reading(error=f"expect.pending.{name}: {error}")
             reading.pending[name] = int(result.rows[0])
 
         for name, effect in expect.effects.items():
-            result = await self._ask(effect)
+            result = await self._run_query(effect)
             if result.error:
                 return Reading(error=f"expect.effects.{name}: {result.error}")
-            existing = self._existing.get(name, ())
+            existing = self._existing_ids.get(name, ())
             reading.effects[name] = sorted(row for row in result.rows if row not in existing)
         return reading
 
-    async def _ask(self, query: Query) -> QueryResult:
+    async def _run_query(self, query: QueryTable) -> QueryResult:
+        """Have the first listening replica of the query's service run it, and wait for the file with the result."""
         service = query.service or services_for(query, self._plan.experiment.system)[0]
         listening = [node for node in self._plan.placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")
 
         node = listening[0]
-        file = Path(self._members.directory(node)).with_name(f"query-{next(self._numbers)}.json")
+        file = Path(self._members.directory(node)).with_name(f"query-{next(self._file_numbers)}.json")
         (source,) = query.sources().values()
         self._members.send_control(node, QueryRequest(source, query.answer, str(file)))
         await self._clock.wait_while(
-            lambda: not file.exists() and self._members.is_listening(node), timeout_ns=round(MAX_QUERY_S * 1e9)
+            lambda: not file.exists() and self._members.is_listening(node), timeout_ns=to_ns(MAX_QUERY_S)
         )
         return _take_result(file) or QueryResult(error=f"{node} did not answer.")
 
@@ -76,7 +88,7 @@ def _why_not_one_number(result: QueryResult) -> str:
     """Return an error message, or "" if the result is a single whole number."""
     if len(result.rows) == 1 and result.rows[0].isdecimal():
         return ""
-    return f"must return one number, not {str(result.rows)[:60]}."
+    return f"must return one number, not {str(result.rows)[:MAX_QUOTED_CHARS]}."
 
 
 def _take_result(file: Path) -> QueryResult | None:

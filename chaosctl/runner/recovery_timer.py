@@ -1,23 +1,29 @@
-"""Applies `recovery_timeout` to each wait for recovery, and records the waits that were slow or failed."""
+"""Applies `recovery_timeout` to each wait for recovery, and records the waits that were slow or failed.
+
+After a fault, the runner waits until the system serves again, and a run has several such waits. Once one of them has
+timed out, the others get no time at all. So a broken system costs one timeout, and not one for each wait.
+"""
 
 from collections.abc import Awaitable, Callable
 
 from chaosctl.history.event_types.runner import NotRecovered, RecoveredLate
-from chaosctl.history.records import Unserved
+from chaosctl.history.records import UnservedOperation
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Members
+from chaosctl.units import NS_PER_S, to_ns
 
-MIN_REPORTED_WAIT_NS = 1_000_000_000
+MIN_REPORTED_WAIT_NS = NS_PER_S
+"""A recovery that takes less is not worth a remark in the report."""
 
-Wait = Callable[[int], Awaitable[list[Unserved]]]
+Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
 """Takes a timeout in ns and returns the operations that still fail, like the methods of `Recovery`."""
 
 
 class RecoveryTimer:
-    """Gives up for good after the first timeout or the loss of a node, so a broken system costs only one timeout."""
+    """Limits the waits of one run. It gives up for good after the first timeout, or once a node stays down."""
 
     def __init__(self, timeout_s: float, members: Members, journal: Journal) -> None:
-        self._timeout_ns = round(timeout_s * 1e9)
+        self._timeout_ns = to_ns(timeout_s)
         self._members = members
         self._journal = journal
         self._has_given_up = False
@@ -27,7 +33,8 @@ class RecoveryTimer:
         if self._members.is_any_gone():
             self._has_given_up = True
         if self._has_given_up:
-            await wait(0)  # The final reads are still sent once.
+            # One of the waits sends the last reads, which show what data was kept. It sends them once even now.
+            await wait(0)
             return False
 
         since_ns = self._journal.now_ns()

@@ -1,4 +1,12 @@
-"""Sends single requests to an otherwise idle application, and watches the messages and effects that they cause."""
+"""Sends single requests to an otherwise idle application, and watches the messages and effects that they cause.
+
+`trials.py` builds its *trials* from these steps: faults that each hit one request. An *effect* is something that the
+request must cause, such as a row in a table. Each message has a *label* that says what it does, such as a commit.
+
+An application rarely falls completely silent, because workers poll and pools send pings. So before the first trial,
+`Trials.warm_up` learns which kinds of messages occur without a request. The waits here ignore these *background*
+messages.
+"""
 
 from collections import deque
 from collections.abc import Callable, Collection
@@ -13,16 +21,23 @@ from chaosctl.runner.application import Application
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
+from chaosctl.units import NS_PER_MS, NS_PER_S
 from chaosctl.workloads.clients import BACKOFF_NS, Clients
 from chaosctl.workloads.workload import Invocation
 
-CLIENTS = "clients"
+CLIENTS_NAME = "clients"
+"""Takes the place of a service's name if a message comes from a client or goes to one."""
 
 MAX_MESSAGES = 50_000
 """Only the newest messages are kept."""
 
-QUIET_NS = 80_000_000
+QUIET_NS = 80 * NS_PER_MS
 """A pause of this length in its messages suggests that a request is over."""
+
+MIN_WAIT_LIMIT_NS = 2 * NS_PER_S
+
+WAIT_LIMIT_FACTOR = 3
+"""The wait limit grows to this multiple of the slowest request without a fault."""
 
 
 class MessageKind(NamedTuple):
@@ -37,8 +52,8 @@ class MessageKind(NamedTuple):
 
 
 @dataclass
-class Requests:
-    """The client of trials. `idle` has the kinds of messages that occur without requests, such as polls."""
+class TrialClient:
+    """The client of trials. It must see every labelled message and every outcome of an operation."""
 
     plan: Plan
     application: Application
@@ -48,47 +63,62 @@ class Requests:
 
     def __post_init__(self) -> None:
         self.idle: set[MessageKind] = set()
-        self._services = {node: name for name, nodes in self.plan.placement.items() for node in nodes}
+        """The kinds of messages that occur without requests, such as polls."""
+        self.wait_limit_ns = MIN_WAIT_LIMIT_NS
+        """Bounds each wait for something that may never happen. It is far longer than a healthy request takes."""
+        self._service_of_node = {node: name for name, nodes in self.plan.placement.items() for node in nodes}
         self._messages: deque[LabelledMessage] = deque(maxlen=MAX_MESSAGES)
-        self._outcomes: dict[int, Operation] = {}  # By the identity of the invocation: a repeated request is equal.
-        self._busy_ns = 0
+        # How each attempt ended, by `id(invocation)`. Two attempts of one request may compare equal, so the invocation
+        # itself cannot be the key.
+        self._attempt_results: dict[int, Operation] = {}
+        self._last_activity_ns = 0
 
     def saw_message(self, message: LabelledMessage) -> None:
-        if self.application.journal.zero_ns is not None:
+        if self.application.journal.has_begun:
             self._messages.append(message)
             if not self.is_background(message):
-                self._busy_ns = message.time_ns
+                self._last_activity_ns = message.time_ns
 
     def saw_outcome(self, invocation: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
-        self._outcomes[id(invocation)] = row
+        self._attempt_results[id(invocation)] = row
+
+    def raise_wait_limit(self, healthy_request_ns: int) -> None:
+        """Make the wait limit fit a request that took this long without a fault."""
+        self.wait_limit_ns = max(self.wait_limit_ns, WAIT_LIMIT_FACTOR * healthy_request_ns)
 
     def kind_of(self, message: LabelledMessage) -> MessageKind:
-        source, dest = (self._services.get(end, CLIENTS) for end in (message.source, message.dest))
+        source = self._service_of_node.get(message.source, CLIENTS_NAME)
+        dest = self._service_of_node.get(message.dest, CLIENTS_NAME)
         return MessageKind(source, dest, message.label)
 
     def is_background(self, message: LabelledMessage) -> bool:
+        """Return whether a message carries no request's ID, and its kind also occurs in the idle application."""
         return not message.ids and self.kind_of(message) in self.idle
 
     def messages_since(self, time_ns: int) -> list[LabelledMessage]:
         return [message for message in self._messages if message.time_ns >= time_ns]
 
-    def new(self, operation: str) -> list[Invocation]:
+    def new_requests(self, operation: str) -> list[Invocation]:
         """Return a request with a new ID for each replica that serves the operation."""
-        service = self._services[self.plan.workload.scripted(operation, None).node or ""]
+        example = self.plan.workload.scripted(operation, None)  # Never sent: it only shows which service to ask.
+        service = self._service_of_node[example.node or ""]
         replicas = self.plan.placement[service]
         return [replace(self.plan.workload.scripted(operation, None), node=node) for node in replicas]
 
     async def send(self, request: Invocation) -> Operation:
         """Send a request with the retries that the file allows, and return how its first attempt ended."""
-        first = last = await self._attempt(request)
-        while not last.is_answer and (retry := self.plan.workload.retry(request)):
+        first_attempt = await self._attempt(request)
+        last_attempt = first_attempt
+        while not last_attempt.is_answer and (retry := self.plan.workload.retry(request)):
             request = replace(retry, retries=request.retries + 1, probe=True)
             await self.clock.sleep(request.retries * BACKOFF_NS)
             await self.wait_for_restarts()  # Otherwise the speed of a restart would decide whether retries get through.
-            last = await self._attempt(request)
-        return first
+            last_attempt = await self._attempt(request)
+        return first_attempt
 
     async def wait_for_restarts(self) -> None:
+        """Wait until every node listens, unless one is gone for good."""
+
         def is_any_down() -> bool:
             return not all(map(self.members.is_listening, self.plan.nodes)) and not self.members.is_any_gone()
 
@@ -96,7 +126,7 @@ class Requests:
 
     def silence_ns(self) -> int:
         """Return for how long there have been only background messages."""
-        return self.clock.now_ns() - self._busy_ns
+        return self.clock.now_ns() - self._last_activity_ns
 
     async def wait_for_quiet(self, timeout_ns: int, quiet_ns: int = QUIET_NS) -> None:
         await self.clock.wait_while(lambda: self.silence_ns() < quiet_ns, timeout_ns=timeout_ns)
@@ -105,7 +135,8 @@ class Requests:
         """Read the effects until `is_done` or the timeout, and return whether it is done."""
         deadline_ns = self.clock.now_ns() + timeout_ns
         while True:
-            await self.wait_for_quiet(4 * QUIET_NS)
+            # Read when the work seems to be over, but do not wait long for an application that is never quiet.
+            await self.wait_for_quiet(timeout_ns=4 * QUIET_NS)
             if await self.application.refresh() and is_done():
                 return True
             if self.clock.now_ns() >= deadline_ns:
@@ -113,17 +144,19 @@ class Requests:
             await self.clock.sleep(QUIET_NS // 2)
 
     def are_complete(self, keys: Collection[str]) -> bool:
-        """Return whether none of these requests lacked an effect in the latest reading."""
+        """Return whether none of the requests with these IDs lacked an effect when the effects were last read."""
         traces = self.application.traces
         return not any(trace.is_incomplete for trace in traces if trace.attempt and trace.attempt.key in keys)
 
     def outcome_of(self, key: str) -> str | None:
-        """Return the name of a request's outcome in the latest reading, if it had one."""
+        """Return the outcome, such as "paid", that the request with this ID had when the effects were last read."""
         traces = self.application.traces
         return next((trace.outcome for trace in traces if trace.attempt and trace.attempt.key == key), None)
 
     async def _attempt(self, request: Invocation) -> Operation:
-        self._outcomes.pop(id(request), None)  # Left by an earlier object at the same address.
-        self.clients.script(request)
-        await self.clock.wait_while(lambda: id(request) not in self._outcomes)
-        return self._outcomes.pop(id(request))
+        """Send a request once, and return how it ended."""
+        # Python reuses the id of a freed object, so a result of some older invocation may be stored under this one.
+        self._attempt_results.pop(id(request), None)
+        self.clients.send_scripted(request)
+        await self.clock.wait_while(lambda: id(request) not in self._attempt_results)
+        return self._attempt_results.pop(id(request))

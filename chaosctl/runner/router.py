@@ -3,12 +3,17 @@
 All messages of both runtimes pass through here, so partitions, delays, triggers and the message log have one
 implementation. The link is chosen by the process that wrote the line, not by `src`, since nodes may forward messages.
 
-    node_wrote, client_sent -> _send -> Network.route -> _dispatch -> (latency) -> _arrive -> _deliver
+    route_node_line, route_request -> _send -> Network.route -> _dispatch -> (latency) -> _arrive -> _deliver
+
+A *trigger* makes a fault or a scripted operation wait for a certain message. An *adapter* is a node that stands in for
+a real service and translates messages for it. An *application* consists of several services; only the messages of its
+clients pass through here, and a TCP proxy carries the others.
 
 This is the hot path: bodies stay encoded, and the clock is normally read once per message.
 """
 
 import re
+from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
@@ -27,7 +32,9 @@ from chaosctl.history.event_types.runner import (
     UnknownSource,
 )
 from chaosctl.history.records import MessageRow
-from chaosctl.network.network import RESET, Delivery, Effect, Message, Network
+from chaosctl.network.effect import Effect
+from chaosctl.network.link import MessageInTransit
+from chaosctl.network.network import RESET, Delivery, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.maelstrom_services import Service
@@ -47,7 +54,7 @@ MAX_QUOTED_BYTES = 200
 MAX_JSON_DEPTH = 100
 """Deeper nesting could overflow the stack of code that walks a message recursively."""
 
-_LINE = b'{"src":"%b","dest":"%b","body":%b}'
+_ENVELOPE_TEMPLATE = b'{"src":"%b","dest":"%b","body":%b}'
 """An envelope around a body that is already encoded."""
 
 _BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|(?P<open>[\[{])|(?P<close>[\]}])')
@@ -93,30 +100,45 @@ class Listener(Protocol):
 class Router:
     """Decodes, logs, routes and delivers messages."""
 
-    def __init__(self, runtime: Runtime, network: Network, members: Members, journal: Journal) -> None:
+    # These two need the router themselves, so `connect` sets them.
+    _clients: Clients
+    _listener: Listener
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        network: Network,
+        members: Members,
+        journal: Journal,
+        services: Mapping[str, Service],
+        *,
+        has_adapters: bool,
+    ) -> None:
         self.network = network
-        self.clients: Clients | None = None
-        self.services: dict[str, Service] = {}
-        self.listener: Listener | None = None
         self.traffic: Traffic | None = None
         """Only for an application. It then logs sent messages, and shows them to the triggers."""
-        self.has_adapters = False
-        """Whether the nodes are our adapters. No other program is believed about its own latency."""
-        self.count = 0
+        self.message_count = 0
         """Messages sent so far, which is also the id of the latest."""
+        self.longest_silence_ns = 0
+        """The longest gap between two messages from an external node to its peers: about its gossip interval."""
         self._runtime = runtime
         self._members = members
         self._journal = journal
-        self._nodes = members.members
+        self._services = services
+        self._has_adapters = has_adapters  # Only adapters are part of chaosctl, so only their `service_ns` is trusted.
+        self._nodes = members.by_name
         self._is_logged = journal.recorder.messages_wanted
-        self._held: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
-        self.longest_silence_ns = 0
-        """The longest gap between two messages from an external node to its peers: about its gossip interval."""
+        self._held_lines: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
         self._last_sent_ns: dict[str, int] = {}
+
+    def connect(self, clients: Clients, listener: Listener) -> None:
+        """Set the remaining receivers of messages. Call this before the first node starts."""
+        self._clients = clients
+        self._listener = listener
 
     # Entry points.
 
-    def node_wrote(self, node: str, line: bytes) -> None:
+    def route_node_line(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
         if self._members.is_external and _is_too_deep(line):
             self._report_line(node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
@@ -127,12 +149,12 @@ class Router:
             self._report_line(node, MalformedLine, line, str(error))
             return
         if envelope.dest == RUNNER:
-            if self.listener is not None:
-                self.listener.saw_report(node, envelope.body)
+            self._listener.saw_report(node, envelope.body)
             return
         try:
             header = _decode_header(envelope.body)
         except msgspec.MsgspecError as error:
+            # A JSON object for a client is an answer with a bad field. Anything else is not a message at all.
             is_answer = self._is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
             self._report_line(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
             return
@@ -140,53 +162,52 @@ class Router:
             self._report_wrong_source(node, envelope.src, line)
         self._route(node, envelope, header, line)
 
-    def node_garbled(self, node: str, problem: OutputProblem, line: bytes) -> None:
+    def report_garbled_output(self, node: str, problem: OutputProblem, line: bytes) -> None:
         """Record output that was not a complete line."""
         kind = LineTooLong if problem == "line-too-long" else UnfinishedLine
         self._report_line(node, kind, line, "the line is incomplete")
 
-    def client_sent(self, client: str, dest: str, body: dict[str, Any]) -> None:
+    def route_request(self, client: str, dest: str, body: dict[str, Any]) -> None:
         """Route a client's request."""
         self._encode_and_send(client, dest, Header(type=body["type"], msg_id=body.get("msg_id")), body)
 
     def remove_effect(self, effect: Effect) -> None:
         """Remove an effect from the network, and send the messages that it held back."""
         for message, delivery in self.network.remove_effect(effect, self._runtime.now_ns()):
-            self._dispatch(message, delivery, self._held.pop(message.id), self._runtime.now_ns())
+            self._dispatch(message, delivery, self._held_lines.pop(message.id), self._runtime.now_ns())
 
     def next_id(self) -> int:
         """Count a message that the TCP proxy carries, and return its id."""
-        self.count += 1
-        return self.count
+        self.message_count += 1
+        return self.message_count
 
     def home(self, name: str) -> str | None:
         """Return the node itself, or the node that a client is attached to. None for an unknown name."""
         if name in self._nodes:
             return name
-        client = self.clients.of(name) if self.clients else None
+        client = self._clients.find_client(name)
         return client.home if client else None
 
     # From the sender into the network.
 
     def _route(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Pass a node's message to the network, or to `Members` if it answers init."""
-        if envelope.dest in self._nodes or envelope.dest in self.services:
+        if envelope.dest in self._nodes or envelope.dest in self._services:
             if self._members.is_external:
                 self._update_longest_silence(node)
             self._send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
             self._members.saw_init_reply(node, header.type, header.in_reply_to)
-            if self.clients is not None:
-                self.clients.node_is_back(node)
+            self._clients.node_restarted(node)
         elif self._is_client(envelope.dest):
-            if self.has_adapters and self.clients and envelope.service_ns is not None:
-                self.clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
+            if self._has_adapters and envelope.service_ns is not None:
+                self._clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
             self._send(node, envelope, header, line)
         else:
             self._report_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
 
     def _is_client(self, name: str) -> bool:
-        return self.clients is not None and self.clients.of(name) is not None
+        return self._clients.find_client(name) is not None
 
     def _update_longest_silence(self, node: str) -> None:
         now_ns = self._runtime.now_ns()
@@ -195,44 +216,51 @@ class Router:
 
     def _encode_and_send(self, src: str, dest: str, header: Header, body: dict[str, Any]) -> None:
         raw = _encode(body)
-        line = _LINE % (src.encode(), dest.encode(), raw)
+        line = _ENVELOPE_TEMPLATE % (src.encode(), dest.encode(), raw)
         self._send(src, Envelope(src, dest, msgspec.Raw(raw)), header, line)
 
     def _send(self, process: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Log a message, show it to the triggers, and let the network decide what becomes of it."""
-        self.count += 1
+        self.message_count += 1
         now_ns = self._runtime.now_ns()
-        message = Message(self.count, process, envelope.dest, header.type, len(line))
+        message = MessageInTransit(self.message_count, process, envelope.dest, header.type, len(line))
         if self.traffic is not None:
             self.traffic.saw_client_message(message, envelope.body)
-            self._route_labelled(message, header, line)
+            self._route_for_application(message, header, line)
             return
         if self._is_logged:
             self._log_sent(message, envelope, header, now_ns)
-        if self.listener is not None and header.type in self.listener.wanted_types:
-            self.listener.saw_message(process, envelope.dest, header.type)
+        if header.type in self._listener.wanted_types:
+            self._listener.saw_message(process, envelope.dest, header.type)
             now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
         self._dispatch(message, self.network.route(message, now_ns), line, now_ns)
 
-    def _route_labelled(self, message: Message, header: Header, line: bytes) -> None:
-        """Route a request to an application, or its answer. The client notices a reset without a timeout."""
+    def _route_for_application(self, message: MessageInTransit, header: Header, line: bytes) -> None:
+        """Route a request to an application, or its answer.
+
+        If a fault resets the connection, the client learns that at once, as with TCP, and does not wait for its
+        timeout.
+        """
         now_ns = self._runtime.now_ns()
         delivery = self.network.route(message, now_ns)
         self._dispatch(message, delivery, line, now_ns)
-        if delivery.dropped == RESET and self.clients is not None:
-            is_answer = self._is_client(message.dest)
-            client, msg_id = (message.dest, header.in_reply_to) if is_answer else (message.process, header.msg_id)
-            self._runtime.call_at(now_ns, partial(self.clients.connection_broke, client, msg_id))
+        if delivery.dropped == RESET:
+            if self._is_client(message.dest):
+                client, msg_id = message.dest, header.in_reply_to
+            else:
+                client, msg_id = message.source, header.msg_id
+            self._runtime.call_at(now_ns, partial(self._clients.connection_broke, client, msg_id))
 
-    def _dispatch(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
+    def _dispatch(self, message: MessageInTransit, delivery: Delivery, line: bytes, now_ns: int) -> None:
         """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
         if delivery.held:
-            self._held[message.id] = line
+            self._held_lines[message.id] = line
             return
         if delivery.dropped:
             self._log_dropped(message, delivery.dropped, list(delivery.faults))
             return
-        line = _apply_changes(line, delivery) if delivery.changing else line
+        if delivery.body_changes:
+            line = _apply_changes(line, delivery)
         for due_ns in delivery.deliver_at:
             if due_ns <= now_ns:
                 self._arrive(message, line, delivery, now_ns)
@@ -242,28 +270,28 @@ class Router:
 
     # From the network to the destination.
 
-    def _arrive(self, message: Message, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
+    def _arrive(self, message: MessageInTransit, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
         """Deliver a message that is due, unless its link was cut while it was in transit."""
         now_ns = self._runtime.now_ns() if now_ns is None else now_ns
         occurrence = self.network.blocking_fault(message)
         if occurrence is not None:
             self._log_dropped(message, "cut", [occurrence])
             return
-        why = self._deliver(message, line)
-        if why:
-            self._log_dropped(message, why, list(delivery.faults))
-            if why == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
-                self._refuse_connection(message.process, line)
+        drop_reason = self._deliver(message, line)
+        if drop_reason:
+            self._log_dropped(message, drop_reason, list(delivery.faults))
+            if drop_reason == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
+                self._refuse_connection(message.source, line)
         elif self._is_logged:
             self._log_delivered(message, delivery, now_ns)
 
-    def _deliver(self, message: Message, line: bytes) -> DropReason | None:
+    def _deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         """Pass a line to its destination. Return None on success."""
         if message.dest in self._nodes:
-            if self.has_adapters and self.clients:
-                self.clients.adapter_was_asked(message.process)
+            if self._has_adapters:
+                self._clients.adapter_received(message.source)
             return self._deliver_to_node(message.dest, line)
-        if message.dest in self.services:
+        if message.dest in self._services:
             return self._deliver_to_service(message, line)
         return self._deliver_to_client(message, line)
 
@@ -275,14 +303,15 @@ class Router:
             return "inbox-full"
         return None
 
-    def _deliver_to_client(self, message: Message, line: bytes) -> DropReason | None:
-        assert self.clients is not None, "only a run with clients has messages to them"
-        node, client = message.process, message.dest
+    def _deliver_to_client(self, message: MessageInTransit, line: bytes) -> DropReason | None:
+        """Pass an answer to its client. If the client is not waiting for it, find out whether it ever asked."""
+        node = message.source
+        client = message.dest
         try:
             envelope = _decode_envelope(line)
-            if self.clients.receive(client, bytes(envelope.body)):
+            if self._clients.receive(client, bytes(envelope.body)):
                 return None
-            if self.clients.has_asked(client, _decode_header(envelope.body).in_reply_to):
+            if self._clients.may_have_sent(client, _decode_header(envelope.body).in_reply_to):
                 return "late"
             self._report_line(node, NeverAsked, line, f"{client} sent no request with this msg_id")
             return "never-asked"
@@ -290,18 +319,19 @@ class Router:
             self._report_line(node, MalformedAnswer, line, str(error))
             return "malformed"
 
-    def _deliver_to_service(self, message: Message, line: bytes) -> DropReason | None:
+    def _deliver_to_service(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         """Let a Maelstrom service answer a request. Its reply crosses the network too."""
-        service, envelope = message.dest, _decode_envelope(line)
+        service = message.dest
+        envelope = _decode_envelope(line)
         if self.home(envelope.src) is None:
-            return "nobody-asked"
+            return "nobody-asked"  # `src` names no node or client, so the reply would have nowhere to go.
         try:
             request = _decode_body(envelope.body)
         except msgspec.MsgspecError as error:
-            self._report_line(message.process, MalformedLine, line, str(error))
+            self._report_line(message.source, MalformedLine, line, str(error))
             return "malformed"
         msg_id = request.get("msg_id")
-        reply = self.services[service].answer(envelope.src, request)
+        reply = self._services[service].answer(envelope.src, request)
         if msg_id is not None:
             reply = reply | {"in_reply_to": msg_id}
         header = Header(type=str(reply["type"]), in_reply_to=msg_id if isinstance(msg_id, int) else None)
@@ -310,17 +340,17 @@ class Router:
 
     def _refuse_connection(self, sender: str, line: bytes) -> None:
         """If a client sent this line, let it know that its node is down."""
-        if self.clients and self.clients.of(sender):
-            self.clients.node_was_dead(sender, _decode_header(_decode_envelope(line).body).msg_id)
+        if self._is_client(sender):
+            self._clients.request_found_node_down(sender, _decode_header(_decode_envelope(line).body).msg_id)
 
     # Recording.
 
-    def _log_sent(self, message: Message, envelope: Envelope, header: Header, now_ns: int) -> None:
+    def _log_sent(self, message: MessageInTransit, envelope: Envelope, header: Header, now_ns: int) -> None:
         row = MessageRow(
-            time=now_ns - (self._journal.zero_ns or 0),
+            time=now_ns - self._journal.zero_ns,
             id=message.id,
             status="sent",
-            process=message.process,
+            process=message.source,
             src=envelope.src,
             dest=envelope.dest,
             type=header.type,
@@ -330,11 +360,11 @@ class Router:
         )
         self._journal.message(row)
 
-    def _log_delivered(self, message: Message, delivery: Delivery, now_ns: int) -> None:
-        time_ns = now_ns - (self._journal.zero_ns or 0)
+    def _log_delivered(self, message: MessageInTransit, delivery: Delivery, now_ns: int) -> None:
+        time_ns = now_ns - self._journal.zero_ns
         self._journal.message(MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults)))
 
-    def _log_dropped(self, message: Message, why: str, faults: list[int]) -> None:
+    def _log_dropped(self, message: MessageInTransit, why: str, faults: list[int]) -> None:
         if not self._is_logged:
             return
         row = MessageRow(time=self._journal.now_ns(), id=message.id, status="dropped", why=why, faults=faults)
@@ -342,7 +372,7 @@ class Router:
 
     def _report_wrong_source(self, node: str, name: str, line: bytes) -> None:
         """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
-        if self.home(name) is None and name not in self.services:
+        if self.home(name) is None and name not in self._services:
             self._report_line(node, UnknownSource, line, f"there is no node or client {name!r}")
         elif self._members.is_external:
             self._report_line(
@@ -350,19 +380,19 @@ class Router:
             )
 
     def _report_line(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
-        shown = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
-        self._journal.event(problem, node=node, line=shown, why=why)
+        excerpt = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
+        self._journal.event(problem, node=node, line=excerpt, why=why)
 
 
 def _apply_changes(line: bytes, delivery: Delivery) -> bytes:
-    """Return the line as faults have altered it, and credit each fault that made a difference."""
+    """Return the line as faults have altered it, and note in `delivery` each fault that changed it."""
     envelope = _decode_body(line)
-    for effect in delivery.changing:
+    for effect in delivery.body_changes:
         assert effect.change is not None, "the network chose those that change messages"
         body = effect.change(dict(envelope["body"]))
         if body != envelope["body"]:
             envelope["body"] = body
-            effect.touched += 1
+            effect.affected_count += 1
             delivery.faults = (*delivery.faults, effect.occurrence)
     return _encode(envelope)
 
@@ -370,7 +400,7 @@ def _apply_changes(line: bytes, delivery: Delivery) -> bytes:
 def _is_too_deep(line: bytes) -> bool:
     """Return whether JSON is nested deeper than `MAX_JSON_DEPTH`, without decoding it."""
     if line.count(b"[") + line.count(b"{") <= MAX_JSON_DEPTH:
-        return False
+        return False  # Almost every line ends here, without the slower scan.
     depth = 0
     for bracket in _BRACKET.finditer(line):
         if bracket["open"]:

@@ -1,24 +1,30 @@
-"""Sends the operations of `workload.script`, each at a fixed time or when its trigger fires."""
+"""Sends the operations of `workload.script`, each at a fixed time or when its trigger fires.
+
+A script replaces the random workload when an experiment needs one exact sequence, such as a write to the old leader
+just after the new one was elected. A step's `when` is the same kind of trigger that faults have.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
 
-from chaosctl.experiment.model import Step
+from chaosctl.experiment.model import ScriptStep
 from chaosctl.faults.control import Control
 from chaosctl.faults.triggers import Trigger
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 from chaosctl.network.labelled import LabelledMessage
+from chaosctl.units import to_ns
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Workload
 
 
 class Script:
-    """Sends each step of `workload.script` once. `waiting` are the steps whose trigger has not fired."""
+    """Sends each step of `workload.script` once."""
 
-    def __init__(self, steps: Sequence[Step], workload: Workload, control: Control, clients: Clients) -> None:
-        self.waiting: list[tuple[Step, Trigger]] = []
+    def __init__(self, steps: Sequence[ScriptStep], workload: Workload, control: Control, clients: Clients) -> None:
+        self.waiting: list[tuple[ScriptStep, Trigger]] = []
+        """The steps whose trigger has not fired yet."""
         self._steps = steps
         self._control = control
         self._clients = clients
@@ -35,24 +41,24 @@ class Script:
             if step.when is not None:
                 self.waiting.append((step, Trigger(step.when, self._control)))
             else:
-                self._control.call_at(round((step.at or 0.0) * 1e9), partial(self._invoke, step))
+                self._control.call_at(to_ns(step.at or 0), partial(self._send_step, step))
 
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
         """Send the steps that waited for this message, before the message itself is routed."""
-        self._fire(lambda trigger: trigger.saw_message(process, dest, message_type))
+        self._send_triggered_steps(lambda trigger: trigger.saw_message(process, dest, message_type))
 
     def saw_labelled(self, message: LabelledMessage) -> None:
-        self._fire(lambda trigger: trigger.saw_labelled(message))
+        self._send_triggered_steps(lambda trigger: trigger.saw_labelled(message))
 
-    def saw_event(self, event: Event) -> None:
-        self._fire(lambda trigger: trigger.saw_event(event))
+    def saw_event(self, event: EventRow) -> None:
+        self._send_triggered_steps(lambda trigger: trigger.saw_event(event))
 
-    def _fire(self, has_fired: Callable[[Trigger], bool]) -> None:
+    def _send_triggered_steps(self, has_fired: Callable[[Trigger], bool]) -> None:
         fired = [(step, trigger) for step, trigger in self.waiting if has_fired(trigger)]
         for step, trigger in fired:
             self.waiting.remove((step, trigger))
-            self._invoke(step)
+            self._send_step(step)
 
-    def _invoke(self, step: Step) -> None:
+    def _send_step(self, step: ScriptStep) -> None:
         invocation = self._workload.scripted(step.f, step.value)
-        self._clients.script(msgspec.structs.replace(invocation, node=step.node))
+        self._clients.send_scripted(msgspec.structs.replace(invocation, node=step.node))

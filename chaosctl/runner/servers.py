@@ -1,38 +1,45 @@
-"""The backend servers of a run: one database per node, and a message broker. Faults can hit each separately.
+"""The backend servers of a pattern on real processes: one database per node, and a message broker.
 
-Data lives below `servers/` in the run's folder and is removed afterwards; logs stay. A restart is retried until it
-succeeds, because the remains of a killed PostgreSQL hold its lock for a moment.
+A *pattern* is an algorithm written for chaosctl, such as a saga, whose storage is normally simulated. It can run on
+real PostgreSQL, MariaDB or Redis instead, and this module controls those servers. Faults can hit a server and its node
+separately. Data lives below `servers/` in the run's folder and is removed afterwards; logs stay.
+
+A server that should run is restarted whenever it exits, because a start can fail: the child processes of a killed
+PostgreSQL keep its data locked for a moment. If a server never comes back, the verdict does not blame the pattern for
+its unfinished work (see `verdict/liveness.py`).
 """
 
 import secrets
 from collections.abc import Collection
 from functools import partial
 from pathlib import Path
+from typing import Literal
 
 import msgspec
 import trio
 
-from chaosctl.backends.launch import is_serving, server
-from chaosctl.backends.redis_server import PROMISES
+from chaosctl.backends.launch import create_server, is_serving
+from chaosctl.backends.redis_server import DURABILITY_PROMISES
 from chaosctl.errors import RunError
 from chaosctl.history.event_types.runner import ServerExited, ServerKilled, ServerStarted
 from chaosctl.linux import small_disk
-from chaosctl.linux.users import copy_owned
+from chaosctl.linux.users import copy_with_owners
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
-from chaosctl.node.pattern import MESSAGE_BROKER, server_of
+from chaosctl.node.pattern import MESSAGE_BROKER, Backend, server_of
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runtimes.runtime import Launch, Runtime
 from chaosctl.systems.system import System
+from chaosctl.units import NS_PER_MS, NS_PER_S
 
 READY_TIMEOUT_S = 20.0
 POLL_S = 0.02
 
-RETRY_NS = 100_000_000
+RETRY_NS = 100 * NS_PER_MS
 """Pause before another attempt to start."""
 
-MAX_FAILED_START_NS = 2_000_000_000
+MAX_FAILED_START_NS = 2 * NS_PER_S
 """An exit this soon after a restart means that the data was still locked, and is not an error."""
 
 
@@ -42,21 +49,24 @@ class ServerState(msgspec.Struct):
     name: str
     node: str
     """The node that uses the database, or the runner for the message broker."""
-    kind: str
+    kind: Backend | Literal["redis"]
     server: System
     folder: Path
     address: str
     incarnation: int = -1
+    """The number of the current process. It is 0 after the first start, and -1 before."""
     is_running: bool = False
     should_run: bool = True
     """Whether to restart the server when it exits. False during a crash fault."""
     was_killed: bool = False
+    """A fault has killed the process, but its exit has not been reported yet."""
     started_ns: int = 0
     has_small_disk: bool = False
+    """Whether its folder is a file system of its own, which a fault can fill."""
     is_full: bool = False
 
 
-def plan_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
+def create_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
     """Return the servers that a plan needs, without starting them."""
     root = run_folder.absolute() / "servers"
     states = []
@@ -65,12 +75,16 @@ def plan_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
         data = root / name / "data"
         # An abstract Unix socket. The colon makes it look like a Windows path, so psycopg tries no DNS lookup.
         address = f"@:chaosctl-{secrets.token_hex(6)}-{name}"
-        database = server(kind, data, address)
-        states.append(ServerState(name, node, kind, database, data, address, has_small_disk=name in plan.small_disks))
+        database = create_server(kind, data, address)
+        states.append(
+            ServerState(
+                name, node, kind, server=database, folder=data, address=address, has_small_disk=name in plan.small_disks
+            )
+        )
     if plan.broker is not None:
         data = root / MESSAGE_BROKER / "data"
-        redis = server("redis", data, str(data), sync=plan.broker)
-        states.append(ServerState(MESSAGE_BROKER, RUNNER, "redis", redis, data, str(data)))
+        redis = create_server("redis", data, str(data), sync=plan.broker)
+        states.append(ServerState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
     return states
 
 
@@ -97,7 +111,7 @@ class Servers:
 
     async def start_all(self) -> None:
         """Create and start all servers, and wait until they are ready. Raises RunError if one is not."""
-        templates: dict[str, Path] = {}
+        templates: dict[str, Path] = {}  # The first data folder of each kind. Further servers get a copy of it.
         for state in self._servers.values():
             await trio.to_thread.run_sync(_create_data, state, templates.get(state.kind))
             templates.setdefault(state.kind, state.folder)
@@ -130,7 +144,7 @@ class Servers:
         """Start a killed server on its old data, as soon as its process has exited."""
         state = self._servers[name]
         state.should_run = True
-        self._start_if_gone(name)
+        self._start_if_due(name)
 
     def pause(self, name: str) -> None:
         self._runtime.pause(name)
@@ -155,8 +169,8 @@ class Servers:
         state = self._servers[name]
         state.is_running = False
         uptime_ns = self._runtime.now_ns() - state.started_ns
-        is_retry = incarnation > 0 and uptime_ns < MAX_FAILED_START_NS
-        is_expected = not state.should_run or state.was_killed or state.is_full or is_retry
+        found_data_locked = incarnation > 0 and uptime_ns < MAX_FAILED_START_NS
+        is_expected = not state.should_run or state.was_killed or state.is_full or found_data_locked
         self._journal.event(
             ServerExited,
             node=state.node,
@@ -167,9 +181,9 @@ class Servers:
         )
         state.was_killed = False
         if state.should_run:
-            self._runtime.call_at(self._runtime.now_ns() + RETRY_NS, partial(self._start_if_gone, name))
+            self._runtime.call_at(self._runtime.now_ns() + RETRY_NS, partial(self._start_if_due, name))
 
-    def _start_if_gone(self, name: str) -> None:
+    def _start_if_due(self, name: str) -> None:
         state = self._servers[name]
         if state.should_run and not state.is_running:
             self._start(name)
@@ -181,7 +195,7 @@ class Servers:
         state.started_ns = self._runtime.now_ns()
         settings = Settings(directory=str(state.folder))
         (command,) = state.server.start()
-        promise = PROMISES[state.server.options.sync] if name == MESSAGE_BROKER else ""
+        promise = DURABILITY_PROMISES[state.server.options.sync] if name == MESSAGE_BROKER else ""
         self._journal.event(
             ServerStarted, node=state.node, server=name, incarnation=state.incarnation, kind=state.kind, promise=promise
         )
@@ -198,5 +212,5 @@ class Servers:
 def _create_data(state: ServerState, template: Path | None) -> None:
     """Create a server's data directory. Copying an unused `template` is faster than initializing it. Blocks."""
     if template is not None:
-        copy_owned(template, state.folder)
-    state.server.start()
+        copy_with_owners(template, state.folder)
+    state.server.start()  # This only prepares the folder and returns the command. It starts no process.

@@ -5,15 +5,15 @@ from glob import glob
 from hashlib import blake2b
 from pathlib import Path
 
-PACKAGE = Path(__file__).resolve().parent.parent
+PACKAGE_FOLDER = Path(__file__).resolve().parent.parent
 
 
 @cache
 def source_digest() -> str:
     """Return sixteen hex digits that change with any module of chaosctl."""
     digest = blake2b(digest_size=8)
-    for name in sorted(glob("**/*.py", root_dir=PACKAGE, recursive=True)):  # Faster than pathlib.
-        with open(f"{PACKAGE}/{name}", "rb", buffering=0) as file:
+    for name in sorted(glob("**/*.py", root_dir=PACKAGE_FOLDER, recursive=True)):  # Faster than pathlib.
+        with open(f"{PACKAGE_FOLDER}/{name}", "rb", buffering=0) as file:
             content = file.read()
         digest.update(f"{name} {len(content)}\n".encode() + content)
     return digest.hexdigest()

@@ -1,12 +1,19 @@
-"""Runs faults one at a time (`stepwise`). The system must recover from each, or a later restart could hide an outage.
+"""Runs the faults of a `stepwise` experiment one at a time, while the workload goes on.
 
-    race, wait, hold | fault | nodes answer, read back, end of hold, everything works | race, wait, hold | fault ...
+The system must recover from each fault before the next one starts. Otherwise a later restart could hide an outage. Each
+step has four parts:
 
-In a race, clients send conflicting operations at the same moment. During the hold they keep back the operations in
-`Workload.held_back`, so a queue has a backlog and a lock has an owner when the fault comes.
+1. **Race.** Clients send conflicting operations at the same moment, and then the run waits for the time of the fault.
+2. **Hold.** Clients keep back the operations in `Workload.held_back`, such as dequeue and release. So a queue has a
+   backlog and a lock has an owner when the fault comes.
+3. **Fault.** The fault begins and ends.
+4. **Recovery.** Wait until the nodes answer, read the data back, end the hold, and wait until everything works.
 
-The load keeps its rate until all nodes serve, so a slow recovery counts against availability. All other
-operations are probes: checks see them, and metrics do not.
+The workload keeps its rate until all nodes serve, so a slow recovery counts against availability. The extra operations
+of this module are *probes*: checks see them, and metrics do not.
+
+A fault's `at` does not count the time of earlier recoveries. If the first recovery takes 3 s, a second fault with `at =
+"5s"` begins at 8 s. A file that lists no faults gets the *default plan*, chaosctl's own sequence of faults.
 """
 
 from collections.abc import Sequence
@@ -25,7 +32,7 @@ from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.history.event_types.runner import NotTried, StepEnded
-from chaosctl.history.records import Unserved
+from chaosctl.history.records import UnservedOperation
 from chaosctl.runner.application import Application
 from chaosctl.runner.clock import POLL_NS, RunClock
 from chaosctl.runner.journal import Journal
@@ -33,28 +40,37 @@ from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.verdict.steady_state import STEADY_NS
+from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
+from chaosctl.verdict.steady_state import STEADY_WINDOW_NS
+from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Invocation
 
-RACERS = 4
-"""Operations at the same moment. More would overflow the listen queue of small servers: Python's holds 5."""
+PARALLEL_PROBES = 4
+"""Probes that are sent at the same moment. More would overflow Python's listen queue, which holds 5."""
 
 RACE_SHARE = 0.5
 """Races take this share of the time between two faults."""
 
-HOLD_NS = 200_000_000
+HOLD_NS = 200 * NS_PER_MS
 """How long before a fault the hold begins."""
 
-READ_BACK_INTERVAL_NS = 1_000_000_000
+READ_BACK_INTERVAL_NS = NS_PER_S
+"""How long the runner waits for a full recovery before it reads the data back again."""
 
-MAX_WARM_UP_NS = 5_000_000_000
+MAX_WARM_UP_NS = 5 * NS_PER_S
+"""A system that has just started may still fail operations. The first fault waits at most this long for that to end."""
 
-SHED_AFTER_NS = 3_000_000_000
-"""A node that still fails after this time gets only probes. Otherwise an overloaded one would look broken for good."""
+SHED_AFTER_NS = 3 * NS_PER_S
+"""If a node still fails an operation this long after a fault, the workload stops sending it that operation.
 
-MAX_OVERTIME_NS = 20_000_000_000
-"""When recoveries have taken this long, the default plan skips to its last faults, so that it ends within a minute.
-An application gets all its faults: each one tests another service."""
+The node then gets only probes. Under the full load, an overloaded node might never catch up, and would look broken.
+"""
+
+MAX_OVERTIME_NS = 20 * NS_PER_S
+"""Once recoveries have taken this long in total, the default plan skips faults, so that it ends within a minute.
+
+It keeps its last faults, which crash all nodes. An application skips none, because each fault tests another service.
+"""
 
 
 class Steps(msgspec.Struct):
@@ -62,62 +78,73 @@ class Steps(msgspec.Struct):
 
     plan: Plan
     schedule: Schedule
+    clients: Clients
     recovery: Recovery
     timer: RecoveryTimer
     members: Members
     journal: Journal
     clock: RunClock
     application: Application | None
+    """Only for a system of several services whose file says which effects each request must have."""
     why_no_power_cut: str
     """Why this machine cannot cut the power of a disk; empty if it can."""
 
     async def run(self) -> None:
-        """Run all faults while the load goes on. Record those that were not tried."""
-        experiment, random = self.plan.experiment, self.recovery.random
+        """Run all faults, and record those that were not tried."""
+        experiment = self.plan.experiment
         names = fault_names(experiment.faults)
-        default = self._default_plan()
-        is_default = names == [fault["name"] for fault in default.faults]
-        if is_default:
-            for name, why in default.left_out.items():
+        default_faults = self._default_plan()
+        is_default_plan = names == [fault["name"] for fault in default_faults.faults]
+        if is_default_plan:
+            for name, why in default_faults.left_out.items():
                 self._skip(name, why)
+        may_skip_faults = is_default_plan and not experiment.is_application
+
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
-        for number, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
-            length = fault.length()
-            gap_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
-            is_late = not experiment.is_application and self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
-            planned_ns += gap_ns + (round(length.high * 1e9) if length else 0)
-            if is_default and is_late and fault.target != "all":
+        for index, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
+            overtime_ns = self.clock.now_ns() - planned_ns
+            start_ns = to_ns(fault.at.draw(self.recovery.random)) if fault.at else 0
+            gap_ns = max(0, start_ns - planned_ns)
+            planned_ns += gap_ns + _longest_duration_ns(fault)
+            hits_all_nodes = fault.target == "all"
+            if may_skip_faults and overtime_ns > MAX_OVERTIME_NS and not hits_all_nodes:
                 self._skip(name, "earlier recoveries took too long")
                 continue
-            step = self._prepare(name, fault)
-            await self._race_then_wait(gap_ns)
-            if number == 0:
-                await self._warm_up()
-            if not await self._step(step):
-                for later in names[number + 1 :]:
-                    self._skip(later, f"the system did not recover from {step.name}")
-                return
-        await self._race_then_wait(round(experiment.duration * 1e9) - planned_ns)
 
-    def _prepare(self, name: str, fault: FaultTable) -> FaultTable:
-        """Return a copy of a fault that starts at once. A power cut that cannot work becomes a plain crash."""
-        changes = {"name": name, "at": None}
-        if getattr(fault, "disk", None) == POWER_CUT and (why := self.why_no_power_cut or self._why_no_data()):
-            self._skip(name, why)
-            changes |= {"name": "crash-again", "disk": "keep"}
-        return fault.model_copy(update=changes)
+            step = self._replace_useless_power_cut(name, fault.model_copy(update={"name": name, "at": None}))
+            await self._race_then_wait(gap_ns)
+            if index == 0:
+                await self._warm_up()
+            has_recovered = await self._run_step(step)
+            if not has_recovered:
+                for later_name in names[index + 1 :]:
+                    self._skip(later_name, f"the system did not recover from {step.name}")
+                return
+        await self._race_then_wait(to_ns(experiment.duration) - planned_ns)
+
+    def _replace_useless_power_cut(self, name: str, fault: FaultTable) -> FaultTable:
+        """Return the fault, or a plain crash in place of a power cut that cannot lose any data."""
+        if getattr(fault, "disk", None) != POWER_CUT:
+            return fault
+        why_not = self.why_no_power_cut or self._why_no_data()
+        if not why_not:
+            return fault
+        self._skip(name, why_not)
+        return fault.model_copy(update={"name": "crash-again", "disk": "keep"})
 
     def _default_plan(self) -> DefaultPlan:
-        experiment, timeout_s = self.plan.experiment, self.plan.experiment.workload.timeout
+        """Return the faults that this experiment would get if its file listed none."""
+        experiment = self.plan.experiment
+        timeout_s = experiment.workload.timeout
         if experiment.system.services:
             return application_plan(
                 as_written(experiment.system), timeout_s, experiment.expect.promises, experiment.duration
             )
         return default_plan(self.plan.nodes, timeout_s, experiment.expect.promises, experiment.duration)
 
-    async def _step(self, fault: FaultTable) -> bool:
+    async def _run_step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
-        assert fault.name is not None, "`_prepare` names each fault"
+        assert fault.name is not None, "`run` names each fault"
         await self._inject(fault)
         has_recovered = await self._wait_for_recovery()
         held_back = tuple(sorted(self.plan.workload.held_back))
@@ -126,97 +153,136 @@ class Steps(msgspec.Struct):
 
     async def _inject(self, fault: FaultTable) -> None:
         """Begin the hold, apply a fault, and wait until it has ended."""
-        workload, clients = self.plan.workload, self.recovery.clients
+        workload = self.plan.workload
         if workload.held_back:
             workload.is_holding = True
             await self._finish_earlier_operations()
             await self._finish_probes(HOLD_NS)
+
         if fault.kind == "crash" and fault.when is None:
-            # It comes just after some writes were acknowledged, and in the middle of others.
-            self._send(workload.last_writes(RACERS, self.recovery.random), workload.nodes)
-            await self.clock.wait_while(lambda: clients.probes > RACERS // 2, poll_ns=POLL_NS // 10)
+            await self._write_just_before_crash()
+
         planned = self.schedule.add(fault)
-        if fault.when is not None:
-            timeout_ns = round(self.plan.recovery_timeout * 1e9)
-            await self.clock.wait_while(lambda: not planned.happened, timeout_ns=timeout_ns)
+        if fault.when is not None:  # The fault waits for a message or an event, which may never come.
+            timeout_ns = to_ns(self.plan.recovery_timeout)
+            await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=timeout_ns)
             self.schedule.withdraw(planned)
         await self.clock.wait_while(self.schedule.is_busy)
-        workload.preserve()
+        workload.set_data_aside()  # Later writes must not overwrite all the data that this fault may have damaged.
+
+    async def _write_just_before_crash(self) -> None:
+        """Send some writes, and return as soon as half of them have ended.
+
+        The crash then comes just after some writes were acknowledged, and in the middle of the others.
+        """
+        workload = self.plan.workload
+        self._send_probes(workload.last_writes(PARALLEL_PROBES, self.recovery.random), workload.nodes)
+        await self.clock.wait_while(lambda: self.clients.pending_probes > PARALLEL_PROBES // 2, poll_ns=POLL_NS // 10)
 
     async def _wait_for_recovery(self) -> bool:
         """Return whether the system serves again in time. Ends the hold in either case."""
-        clients, health = self.recovery.clients, self.recovery.health
-        shed_ns = self.clock.now_ns() + SHED_AFTER_NS
-        clients.is_shed = lambda operation, node: self.clock.now_ns() > shed_ns and health.is_failing(operation, node)
-        ended_ns = self.clock.now_ns()
+        fault_end_ns = self.clock.now_ns()
+
+        def should_shed(operation: Invocation, node: str) -> bool:
+            is_overdue = self.clock.now_ns() > fault_end_ns + SHED_AFTER_NS
+            return is_overdue and self.recovery.health.is_failing(operation, node)
+
+        self.clients.shed_filter = should_shed
         has_recovered = await self.timer.run(self._recover)
         if has_recovered and self.application is not None:
-            has_recovered = await self.timer.run(partial(self.application.wait_for_new_effects, ended_ns))
+            has_recovered = await self.timer.run(partial(self.application.wait_for_new_effects, fault_end_ns))
         self.plan.workload.is_holding = False
-        clients.is_shed = None
+        self.clients.shed_filter = None
         return has_recovered
 
-    async def _recover(self, timeout_ns: int) -> list[Unserved]:
+    async def _recover(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait for answers, read the data back, then wait until everything works. Return what still fails."""
-        workload, now_ns = self.plan.workload, self.clock.now_ns
-        recovery = replace(self.recovery, pause=self._finish_probes)
+        # `Recovery` normally waits until no operation is pending. The workload goes on here, so wait only for probes.
+        recovery = replace(self.recovery, finish_round=self._finish_probes)
         await self._finish_earlier_operations()
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
         if self.members.is_any_gone():
-            return []
-        deadline_ns = now_ns() + timeout_ns
+            return []  # A node has exited for good. `RecoveryTimer.run` sees that too, and returns False.
+
+        deadline_ns = self.clock.now_ns() + timeout_ns
         if unserved := await recovery.wait_for_answers(timeout_ns):
             return unserved
-        while True:  # More than once, because a request that was still on its way may have taken a lock again.
+
+        # Reading back also releases the locks. A delayed request may take a lock again afterwards, and that lock would
+        # block the recovery. So we read back again for as long as something fails.
+        while True:
             await self._read_back(deadline_ns)
-            workload.is_holding = False
-            unserved = await recovery.wait(READ_BACK_INTERVAL_NS)
-            if not unserved or now_ns() >= deadline_ns:
+            self.plan.workload.is_holding = False
+            unserved = await recovery.wait_for_all(READ_BACK_INTERVAL_NS)
+            if not unserved or self.clock.now_ns() >= deadline_ns:
                 return unserved
 
     async def _read_back(self, deadline_ns: int) -> None:
-        """Send `Workload.read_back` to the nodes that serve: RACERS at a time, and all at once after the deadline."""
-        workload, clients = self.plan.workload, self.recovery.clients
-        nodes = self.recovery.health.serving() or workload.nodes
+        """Send `Workload.read_back` to the nodes that serve: a few at a time, and all at once after the deadline."""
+        workload = self.plan.workload
+        nodes = self.recovery.health.serving_nodes() or workload.nodes
         for operation, node in zip(workload.read_back(), cycle(nodes)):
-            clients.probe(operation, node)
-            await self.clock.wait_while(lambda: clients.probes >= RACERS and self.clock.now_ns() < deadline_ns)
+            self.clients.probe(operation, node)
+            await self.clock.wait_while(
+                lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns
+            )
         await self._finish_probes()
 
     async def _race_then_wait(self, length_ns: int) -> None:
-        """Spend the time between faults. Races go to one node or to several: a mutex prevents only the first kind."""
-        workload, random, start_ns = self.plan.workload, self.recovery.random, self.clock.now_ns()
+        """Spend the time between two faults: first send conflicting operations again and again, then wait.
+
+        Some races go to one node, and others to all nodes. A mutex inside a process protects only against the first
+        kind.
+        """
+        workload = self.plan.workload
+        random = self.recovery.random
+        start_ns = self.clock.now_ns()
         while self.clock.now_ns() < start_ns + RACE_SHARE * length_ns:
-            nodes = random.sample(workload.nodes, random.choice((1, len(workload.nodes))))
-            self._send(workload.race(RACERS, random), nodes)
+            node_count = random.choice((1, len(workload.nodes)))
+            nodes = random.sample(workload.nodes, node_count)
+            self._send_probes(workload.race(PARALLEL_PROBES, random), nodes)
             await self._finish_probes(POLL_NS)
         await self.clock.sleep_until(start_ns + length_ns)
 
     async def _warm_up(self) -> None:
-        """Give a system that still fails operations more time. A run cannot pass if it did so just before a fault."""
-        tally = self.recovery.clients.tally
-        failures, deadline_ns = 0, self.clock.now_ns() + MAX_WARM_UP_NS
-        while failures < (latest := sum(tally.outcomes.values()) - tally.answered):
-            if self.clock.now_ns() >= deadline_ns:
-                return
-            failures = latest
-            await self.clock.sleep(STEADY_NS)
+        """Delay the first fault until a window of `STEADY_WINDOW_NS` has passed without a new failure.
 
-    def _send(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
+        The verdict requires a steady system before the first fault, so a slow start would otherwise prevent a pass.
+        """
+        tally = self.clients.tally
+        deadline_ns = self.clock.now_ns() + MAX_WARM_UP_NS
+        earlier_failures = 0
+        while self.clock.now_ns() < deadline_ns:
+            failures = sum(tally.outcomes.values()) - tally.answered
+            if failures <= earlier_failures:
+                return
+            earlier_failures = failures
+            await self.clock.sleep(STEADY_WINDOW_NS)
+
+    def _send_probes(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
         for operation, node in zip(operations, cycle(nodes)):
-            self.recovery.clients.probe(operation, node)
+            self.clients.probe(operation, node)
 
     async def _finish_probes(self, pause_ns: int = 0) -> None:
         await self.clock.sleep(pause_ns)
-        await self.clock.wait_while(lambda: self.recovery.clients.probes > 0)
+        await self.clock.wait_while(lambda: self.clients.pending_probes > 0)
 
     async def _finish_earlier_operations(self) -> None:
+        """Wait until all operations that are pending now have ended. Newer ones do not prolong the wait."""
         now_ns = self.clock.now_ns()
-        await self.clock.wait_while(lambda: self.recovery.clients.waits_since(now_ns))
+        await self.clock.wait_while(lambda: self.clients.has_pending_since(now_ns))
 
     def _why_no_data(self) -> str:
-        has_data = any(any(Path(self.members.directory(node)).iterdir()) for node in self.plan.nodes)
-        return "" if has_data else "no node has stored anything in {data}"
+        """Return why a power cut would have nothing to lose, or "" if some node has written a file."""
+        for node in self.plan.nodes:
+            if any(Path(self.members.directory(node)).iterdir()):
+                return ""
+        return "no node has stored anything in {data}"
 
     def _skip(self, name: str, why: str) -> None:
         self.journal.event(NotTried, fault=name, why=why)
+
+
+def _longest_duration_ns(fault: FaultTable) -> int:
+    length = fault.length()
+    return to_ns(length.high) if length else 0

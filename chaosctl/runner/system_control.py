@@ -1,7 +1,11 @@
-"""Applies faults, such as crashes and partitions, to the nodes, servers and network of a running system."""
+"""Applies faults, such as crashes and partitions, to the nodes, servers and network of a running system.
+
+The package `faults` knows only the interface `Control`, so that it works on processes and in simulation alike. This
+module passes each call on to the part of the runner that owns the target.
+"""
 
 from chaosctl.node.messages import Disk, Message
-from chaosctl.node.seeds import stream
+from chaosctl.node.seeds import random_stream
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.commands import Commands
 from chaosctl.runner.members import Members
@@ -23,10 +27,10 @@ class SystemControl:
         self.commands = commands
 
         self.nodes = members.names
-        self.servers = servers.names
+        self.servers = servers.names  # `Control` wants only the names here. `backend_servers` controls them.
         self.placement = plan.placement
         self.has_labels = router.traffic is not None
-        self.random = stream(plan.seed, "faults")
+        self.random = random_stream(plan.seed, "faults")
 
         # Methods of `Control` that a collaborator implements unchanged.
         self.now_ns = clock.now_ns
@@ -53,10 +57,11 @@ class SystemControl:
         self.router.network.cut_power(node)
 
     def restart(self, node: str, disk: str = "keep", lost: int = 1) -> None:
+        """Restart a node or a server. With `disk` "lose-tail", a node first loses its last `lost` syncs."""
         if node in self.servers:
             self.backend_servers.restart(node)
         else:
-            self.members.restart(node, lost=lost if disk == "lose-tail" else 0, wipe=disk == "wipe")
+            self.members.restart(node, lost_syncs=lost if disk == "lose-tail" else 0, wipe=disk == "wipe")
 
     def pause(self, node: str) -> None:
         self._owner(node).pause(node)
@@ -65,7 +70,10 @@ class SystemControl:
         self._owner(node).resume(node)
 
     def send_control(self, node: str, message: Message) -> None:
-        """Send a control message. A node exits when its disk fails, so announce that to `Members` first."""
+        """Send a control message.
+
+        A node exits when its disk fails. `Members` must hear of the disk fault first, or it would blame the node.
+        """
         match message:
             case Disk(fsync_error=True) | Disk(full=True):
                 self.members.break_disk(node)

@@ -1,7 +1,11 @@
 """Labels the messages of an application, and shows them to triggers, observers and the message log.
 
-Messages between services come from the TCP proxy, and those of clients from the router. The ID of each request is
-followed: a message that carries it belongs to that request, and so does the rest of its transaction.
+An *application* is a system of several services. Their messages come from the TCP proxy as bytes, and those of clients
+from the router. A *label* says what a message does, such as a commit, so that a fault's *trigger* can wait for it.
+
+Each client request has an ID, and a message that contains the ID belongs to that request. So does the rest of its
+*exchange*: a request with its answer, a whole transaction, or a delivery with its ack. For example, a COMMIT contains
+no ID, but it belongs to the order whose ID was in the INSERT before it.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -10,18 +14,19 @@ from typing import TypeVar
 
 import msgspec
 
-from chaosctl.experiment.model import System, is_client
+from chaosctl.experiment.model import SystemTable, is_client
 from chaosctl.history.event_types.runner import UnlabelledTraffic
-from chaosctl.history.records import MessageRow
+from chaosctl.history.records import MessageRow, MessageStatus
 from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.network import RESET, Message
+from chaosctl.network.link import MessageInTransit
+from chaosctl.network.network import RESET
 from chaosctl.runner.journal import Journal
 from chaosctl.traffic.decoder import Decoder
 from chaosctl.traffic.frame import Frame
 from chaosctl.traffic.ids import FollowedIds
 
 MAX_REMEMBERED = 1024
-"""Requests per run, and exchanges per connection. The oldest are forgotten."""
+"""How many requests per run, exchanges per connection, and IDs per exchange are kept, to bound the memory."""
 
 MAX_UNLABELLED = 20
 """Different kinds of unlabelled traffic that are recorded."""
@@ -33,39 +38,48 @@ Value = TypeVar("Value")
 class Traffic:
     """Implements `linux.tcp_proxy.Labeller`. `observers` see each message before it is routed."""
 
-    def __init__(self, system: System, journal: Journal, next_id: Callable[[], int]) -> None:
+    def __init__(self, system: SystemTable, journal: Journal, next_id: Callable[[], int]) -> None:
         self.observers: list[Callable[[LabelledMessage], None]] = []
         self.journal = journal
         self.next_id = next_id
-        self._kinds = {node: system.servers().get(name) for name, nodes in system.replicas().items() for node in nodes}
-        self._followed = FollowedIds()
-        self._first_sent_ns: dict[str, int] = {}
-        self._asked: dict[tuple[str, int | None], frozenset[str]] = {}  # By client and msg_id.
-        self._connections = count(1)
-        self._unlabelled: set[str] = set()
+        self._server_kind_of_node: dict[str, str | None] = {}  # None for a program of the user.
+        for service, nodes in system.replicas().items():
+            self._server_kind_of_node |= dict.fromkeys(nodes, system.servers().get(service))
+        self._followed_ids = FollowedIds()
+        self._first_sent_ns: dict[str, int] = {}  # By request ID.
+        self._request_ids: dict[tuple[str, int | None], frozenset[str]] = {}  # By client and msg_id.
+        self._connection_numbers = count(1)
+        self._unlabelled_reasons: set[str] = set()
 
     def open(self, clients: Sequence[str], server: str) -> "Connection":
-        decoder = Decoder(self._kinds[server], self._followed)
-        return Connection(self, decoder, next(self._connections), clients, server)
+        """Return the labeller for a new connection. `clients` are the nodes that may have opened it, usually one."""
+        decoder = Decoder(self._server_kind_of_node[server], self._followed_ids)
+        return Connection(self, decoder, next(self._connection_numbers), clients, server)
 
     def saw_bypass(self, node: str, address: str) -> None:
-        if self._kinds[node] is None:  # Servers have helper processes, such as RabbitMQ's epmd.
+        """Record that one of the user's programs has a connection that does not pass through the proxy."""
+        if self._server_kind_of_node[node] is None:  # Servers have helper processes, such as RabbitMQ's epmd.
             self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
 
-    def saw_client_message(self, sent: Message, raw_body: msgspec.Raw) -> None:
-        """Announce a client's request or the answer to it, and follow its ID. An answer may bring a second ID."""
+    def saw_client_message(self, sent: MessageInTransit, raw_body: msgspec.Raw) -> None:
+        """Announce a client's request or the answer to it, and follow its ID. An answer may bring a second ID.
+
+        That happens if the application chooses its own ID, such as an order number. Both IDs then mean the same
+        request.
+        """
         body = msgspec.json.decode(raw_body, type=_ClientBody)
         ids = frozenset([body.id] if isinstance(body.id, str) else [])
         is_answer = is_client(sent.dest)
         if is_answer:
-            ids |= self._asked.pop((sent.dest, body.in_reply_to), frozenset())
+            ids |= self._request_ids.pop((sent.dest, body.in_reply_to), frozenset())
         else:
-            _remember(self._asked, (sent.process, body.msg_id), ids)
+            _remember(self._request_ids, (sent.source, body.msg_id), ids)
         self._follow(ids)
+
         message = LabelledMessage(
             id=sent.id,
             time_ns=self.journal.now_ns(),
-            source=sent.process,
+            source=sent.source,
             dest=sent.dest,
             label=sent.type,
             is_answer=is_answer,
@@ -73,7 +87,9 @@ class Traffic:
             request_ns=self.request_ns(ids),
         )
         row = _sent_row(message)
-        row.msg_id, row.in_reply_to, row.body = body.msg_id, body.in_reply_to, raw_body
+        row.msg_id = body.msg_id
+        row.in_reply_to = body.in_reply_to
+        row.body = raw_body
         self.announce(message, row)
 
     def announce(self, message: LabelledMessage, row: MessageRow) -> None:
@@ -84,20 +100,22 @@ class Traffic:
 
     def request_ns(self, ids: frozenset[str]) -> int | None:
         """Return when the newest of these requests was first sent, or None if none was since time 0."""
-        return max((self._first_sent_ns[known] for known in ids if known in self._first_sent_ns), default=None)
+        return max(
+            (self._first_sent_ns[request_id] for request_id in ids if request_id in self._first_sent_ns), default=None
+        )
 
     def record_unlabelled(self, node: str, dest: str, why: str) -> None:
         """Record traffic that no trigger can aim at, once for each reason."""
-        if why not in self._unlabelled and len(self._unlabelled) < MAX_UNLABELLED:
-            self._unlabelled.add(why)
+        if why not in self._unlabelled_reasons and len(self._unlabelled_reasons) < MAX_UNLABELLED:
+            self._unlabelled_reasons.add(why)
             self.journal.event(UnlabelledTraffic, node=node, dest=dest, why=why)
 
     def _follow(self, ids: frozenset[str]) -> None:
         """Follow the IDs of one request. A retry or an answer keeps the time of the first attempt."""
         sent_ns = self.request_ns(ids) or self.journal.now_ns()
         for request_id in ids:
-            self._followed.add(request_id)
-            if self.journal.zero_ns is not None:
+            self._followed_ids.add(request_id)
+            if self.journal.has_begun:
                 _remember(self._first_sent_ns, request_id, sent_ns)
 
 
@@ -105,25 +123,30 @@ class Connection:
     """Implements `linux.tcp_proxy.LabelledConnection`."""
 
     def __init__(self, traffic: Traffic, decoder: Decoder, number: int, clients: Sequence[str], server: str) -> None:
-        self._traffic, self._decoder, self._number = traffic, decoder, number
-        self._clients, self._server = clients, server
+        self._traffic = traffic
+        self._decoder = decoder
+        self._number = number
+        self._clients = clients  # Several, if the proxy could not tell which of them has connected.
+        self._server = server
         self._ids_by_exchange: dict[int, frozenset[str]] = {}
         self._in_transit: dict[int, LabelledMessage] = {}
 
     def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
+        """Announce each message in the data, and yield it with the offset at which it starts."""
         frames = self._decoder.feed(data, from_client=from_client)
-        if len(self._clients) > 1:
+        if len(self._clients) > 1:  # A message needs a known sender, so these get no labels.
             if frames or self._decoder.unreadable:
                 why = f"A program sent data to {self._server}, and hung up before chaosctl could tell which."
                 self._traffic.record_unlabelled(self._server, self._server, why)
             return
+
         (client,) = self._clients
         if reason := self._decoder.unreadable:
             why = f"chaosctl cannot read the traffic between {client} and {self._server} ({reason})."
             self._traffic.record_unlabelled(client, self._server, why)
         source, dest = (client, self._server) if from_client else (self._server, client)
         for frame in frames:
-            message = self._message(frame, source, dest)
+            message = self._label_frame(frame, source, dest)
             self._in_transit[message.id] = message
             self._traffic.announce(message, _sent_row(message))
             yield frame.start, message
@@ -133,10 +156,12 @@ class Connection:
         self._log(message, "delivered")
 
     def close(self) -> None:
+        """Log the messages that were read but never delivered as dropped."""
         for message in self._in_transit.values():
             self._log(message, "dropped", RESET)
 
-    def _message(self, frame: Frame, source: str, dest: str) -> LabelledMessage:
+    def _label_frame(self, frame: Frame, source: str, dest: str) -> LabelledMessage:
+        """Return the message for a decoded frame, with its own IDs and those seen earlier in its exchange."""
         ids = frame.ids.union(self._ids_by_exchange.get(frame.exchange, ()))
         if frame.ids and len(ids) <= MAX_REMEMBERED:
             _remember(self._ids_by_exchange, frame.exchange, ids)
@@ -154,12 +179,15 @@ class Connection:
             request_ns=self._traffic.request_ns(ids),
         )
 
-    def _log(self, message: LabelledMessage, status: str, why: str = "") -> None:
-        journal, faults = self._traffic.journal, sorted(message.faults)
+    def _log(self, message: LabelledMessage, status: MessageStatus, why: str = "") -> None:
+        journal = self._traffic.journal
+        faults = sorted(message.faults)
         journal.message(MessageRow(time=journal.now_ns(), id=message.id, status=status, why=why, faults=faults))
 
 
 class _ClientBody(msgspec.Struct):
+    """The fields of a client's request, or of its answer, that tell which request it belongs to."""
+
     id: object = None
     msg_id: int | None = None
     in_reply_to: int | None = None
@@ -183,6 +211,7 @@ def _sent_row(message: LabelledMessage) -> MessageRow:
 
 
 def _remember(recent: dict[Key, Value], key: Key, value: Value) -> None:
+    """Add an entry, and drop the oldest one if there are too many."""
     recent[key] = value
     if len(recent) > MAX_REMEMBERED:
         del recent[next(iter(recent))]

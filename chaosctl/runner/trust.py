@@ -9,22 +9,24 @@ from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 
-from chaosctl.registry import OwnCode
+from chaosctl.user_code import UserCode
 
 
-def trust(code: OwnCode) -> None:
+def trust(code: UserCode) -> None:
     """Remember the paths of files that the user has chosen to run."""
     with suppress(OSError):  # A run must work without a home folder.
         for source in code.sources:
-            _marker(source.path).parent.mkdir(parents=True, exist_ok=True)
-            _marker(source.path).touch()
+            marker = _marker_file(source.path)
+            marker.parent.mkdir(parents=True, exist_ok=True)
+            marker.touch()
 
 
-def untrusted_files(code: OwnCode) -> list[Path]:
+def untrusted_files(code: UserCode) -> list[Path]:
     """Return the files that this user has never run."""
-    return [source.path for source in code.sources if not os.path.exists(_marker(source.path))]
+    return [source.path for source in code.sources if not os.path.exists(_marker_file(source.path))]
 
 
-def _marker(file: Path) -> Path:
-    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
-    return Path(state, "chaosctl", "trusted", sha256(bytes(file.resolve())).hexdigest())
+def _marker_file(file: Path) -> Path:
+    """Return the empty file whose existence says that the user has run `file`."""
+    state_home = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(state_home, "chaosctl", "trusted", sha256(bytes(file.resolve())).hexdigest())

@@ -3,6 +3,9 @@
 The process has one thread and imports all modules of a node in advance, so starting a node takes only milliseconds. A
 forked child returns from `SupervisorLoop.serve` and runs the node from `main`, so it exits like any Python program.
 
+A process that has exited keeps its ID until its parent *reaps* it with `waitpid`. The supervisor first only reports the
+exit of a node, and reaps it when the runner sends `Forget`. So the runner never signals an ID that was given away.
+
 No process outlives the run:
 
 - When a node exits, its process group is killed.
@@ -28,7 +31,8 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.errors import BadInput, ChaosctlError, explained
+from chaosctl.error_messages import converting_errors
+from chaosctl.errors import BadInput, ChaosctlError
 from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.node.pattern import load_pattern
 from chaosctl.runtimes.lines import LineSplitter
@@ -36,33 +40,44 @@ from chaosctl.runtimes.supervisor import Exited, Forget, Order, Refused, Report,
 
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
-PRELOADED = ("trio", "chaosctl.runtimes.node_process", "chaosctl.patterns")
+"""Options of prctl(2)."""
+
+READ_BYTES = 1 << 16
+
+PRELOADED_MODULES = ("trio", "chaosctl.runtimes.node_process", "chaosctl.patterns")
+
+KILL_POLL_S = 0.001
 KILL_TIMEOUT_S = 5.0
 """A process that survives SIGKILL for this long is stuck in the kernel, and the supervisor gives up on it."""
 
 IGNORED_SIGNALS = (signal.SIGINT, signal.SIGHUP)
-CANNOT_EXECUTE = 127
+"""The runner handles these, and then closes the socket."""
+
+CANNOT_EXECUTE_STATUS = 127
 """Exit status of a command that cannot be executed, as in a shell."""
+
+NodeMain = Callable[[], None]
+"""Runs a node. Methods that may fork return this in the child, and None in the supervisor."""
 
 
 def main() -> None:
     """Serve the runner whose socket and process ID are on the command line. In a forked child, run the node."""
-    descriptor, runner_pid = (int(word) for word in sys.argv[1:3])
-    runner_socket = socket.socket(fileno=descriptor)
+    descriptor, runner_pid, run_folder, service_nodes = sys.argv[1:5]  # See `Supervisor.__init__`.
+    runner_socket = socket.socket(fileno=int(descriptor))
     try:
-        with explained():
-            for name in PRELOADED:
+        with converting_errors():
+            for name in PRELOADED_MODULES:
                 importlib.import_module(name)
-            child_main = SupervisorLoop(runner_socket, runner_pid).serve()
+            node_main = SupervisorLoop(runner_socket, int(runner_pid)).serve()
     except ChaosctlError as error:
         with contextlib.suppress(OSError):  # The runner may have exited.
             runner_socket.sendall(msgspec.json.encode(Refused(str(error))) + b"\n")
         return  # The nodes end with us: PR_SET_PDEATHSIG, and the runner kills their groups.
-    run, nodes = sys.argv[3:5]
-    if child_main is not None:
-        child_main()
-    elif run:
-        remove_data(Path(run), nodes.split(",") if nodes else ())
+
+    if node_main is not None:
+        node_main()
+    elif run_folder:
+        remove_data(Path(run_folder), service_nodes.split(",") if service_nodes else ())
 
 
 class SupervisorLoop:
@@ -70,10 +85,13 @@ class SupervisorLoop:
 
     def __init__(self, runner_socket: socket.socket, runner_pid: int) -> None:
         self._socket = runner_socket
-        self._nodes: dict[int, Start] = {}  # Processes that are not reaped yet, by ID.
-        self._reported: set[int] = set()  # Those of them whose exit was reported.
+        self._unreaped_nodes: dict[int, Start] = {}  # By process ID.
+        self._reported_pids: set[int] = set()  # Those of them whose exit was reported.
         self._lines = LineSplitter()
-        self._orders = msgspec.json.Decoder(Order)
+        self._order_decoder = msgspec.json.Decoder(Order)
+        self._is_ending = False
+
+        # A signal writes to this pipe, which wakes `serve` from its poll.
         self._wakeup_read, self._wakeup_write = os.pipe()
         os.set_blocking(self._wakeup_write, False)  # Required by set_wakeup_fd; a full pipe wakes as well as one byte.
         signal.set_wakeup_fd(self._wakeup_write, warn_on_full_buffer=False)
@@ -81,14 +99,14 @@ class SupervisorLoop:
         for number in IGNORED_SIGNALS:
             signal.signal(number, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, self._on_sigterm)
-        self._is_ending = False
+
         _prctl(PR_SET_CHILD_SUBREAPER, 1)
         # End of file is not enough: a fork of the runner may keep the other end of the socket open.
         _prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
-        if os.getppid() != runner_pid:
+        if os.getppid() != runner_pid:  # The runner exited before that took effect.
             self._is_ending = True
 
-    def serve(self) -> Callable[[], None] | None:
+    def serve(self) -> NodeMain | None:
         """Run the loop. Returns None in the supervisor, and the node's main function in a forked child."""
         gc.collect()
         gc.freeze()  # A collection in a child would otherwise copy every page of what we imported.
@@ -99,36 +117,36 @@ class SupervisorLoop:
             while not self._is_ending:
                 ready = [descriptor for descriptor, _ in poll.poll()]
                 if self._wakeup_read in ready:
-                    os.read(self._wakeup_read, 4096)
+                    os.read(self._wakeup_read, READ_BYTES)
                     self._report_exits()
                 if self._socket.fileno() in ready:
-                    child_main = self._handle_orders()
-                    if child_main is not None:
-                        return child_main
+                    node_main = self._handle_orders()
+                    if node_main is not None:
+                        return node_main
         self._kill_all()
         return None
 
-    def _handle_orders(self) -> Callable[[], None] | None:
+    def _handle_orders(self) -> NodeMain | None:
         """Carry out the orders that have arrived. Like `serve`, it returns a function only in a forked child."""
-        data = self._socket.recv(1 << 16)
+        data = self._socket.recv(READ_BYTES)
         if not data:
             self._is_ending = True
         for line in self._lines.feed(data):
-            order = self._orders.decode(line)
+            order = self._order_decoder.decode(line)
             if isinstance(order, Forget):
                 self._reap(order.pid)
-            elif child_main := self._start(order):
-                return child_main
+            elif node_main := self._start(order):
+                return node_main
         return None
 
     def _reap(self, pid: int) -> None:
         with contextlib.suppress(ChildProcessError):  # Without waitid, `_exit_status` has reaped it.
             os.waitpid(pid, 0)
-        del self._nodes[pid]
-        self._reported.remove(pid)
-        self._report_exits()  # It may have hidden adopted children that have ended meanwhile.
+        del self._unreaped_nodes[pid]
+        self._reported_pids.remove(pid)
+        self._report_exits()  # Adopted children are not reaped while a node waits for `Forget`, so catch up now.
 
-    def _start(self, start: Start) -> Callable[[], None] | None:
+    def _start(self, start: Start) -> NodeMain | None:
         if start.command is None:
             _preload_pattern(start.settings)  # In the parent, once, so that no child has to.
         stdin_read, stdin_write = os.pipe()
@@ -137,18 +155,18 @@ class SupervisorLoop:
         child_ends = [stdin_read, stdout_write, stderr_write]
         runner_ends = [stdin_write, stdout_read, stderr_read]
 
-        supervisor = os.getpid()
+        supervisor_pid = os.getpid()
         pid = os.fork()
         if pid == 0:
             self._reset_after_fork()
             for descriptor in runner_ends:
                 os.close(descriptor)  # Otherwise the node would never see end of file on its stdin.
-            _set_up_child(child_ends, supervisor)
+            _set_up_child(child_ends, supervisor_pid)
             return partial(_run_node, start)
 
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.setpgid(pid, pid)  # Parent and child both do this, so the group exists before it is reported.
-        self._nodes[pid] = start
+        self._unreaped_nodes[pid] = start
         self._send(Started(start.node, start.incarnation, pid), runner_ends)
         for descriptor in child_ends + runner_ends:
             os.close(descriptor)
@@ -164,15 +182,16 @@ class SupervisorLoop:
         self._socket.close()
 
     def _report_exits(self) -> None:
-        for pid in [pid for pid in self._nodes if pid not in self._reported]:
+        """Report each node that has exited since the last call, and reap adopted children if that is possible."""
+        for pid in [pid for pid in self._unreaped_nodes if pid not in self._reported_pids]:
             status = _exit_status(pid)
             if status is not None:
-                self._reported.add(pid)
+                self._reported_pids.add(pid)
                 _kill_group(pid)  # Safe: the unreaped leader still reserves the group's ID.
-                start = self._nodes[pid]
+                start = self._unreaped_nodes[pid]
                 self._send(Exited(start.node, start.incarnation, pid, status), [])
-        if not self._reported:
-            _reap_adopted(set(self._nodes))
+        if not self._reported_pids:
+            _reap_adopted(set(self._unreaped_nodes))
 
     def _send(self, report: Report, descriptors: list[int]) -> None:
         line = msgspec.json.encode(report) + b"\n"
@@ -183,24 +202,31 @@ class SupervisorLoop:
         self._is_ending = True
 
     def _kill_all(self) -> None:
-        for pid in self._nodes:
+        """Kill all nodes, and then all other children. We repeat that, because we adopt their children in turn."""
+        for pid in self._unreaped_nodes:
             _kill_group(pid)
         deadline = time.monotonic() + KILL_TIMEOUT_S
-        while _reap_all() and time.monotonic() < deadline:
-            for pid in _children():
+        while True:
+            has_children = _reap_all()
+            if not has_children or time.monotonic() >= deadline:
+                return
+            for pid in _child_pids():
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, signal.SIGKILL)
-            time.sleep(0.001)
+            time.sleep(KILL_POLL_S)
 
 
-def _set_up_child(descriptors: list[int], supervisor: int) -> None:
+# Starting a node.
+
+
+def _set_up_child(descriptors: list[int], supervisor_pid: int) -> None:
     """Create a process group, connect stdin, stdout and stderr, and arrange to be killed with the supervisor."""
     os.setpgid(0, 0)
     for number, descriptor in enumerate(descriptors):
         os.dup2(descriptor, number)
         os.close(descriptor)
     _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != supervisor:
+    if os.getppid() != supervisor_pid:  # The supervisor exited before that took effect.
         os.kill(os.getpid(), signal.SIGKILL)
 
 
@@ -216,7 +242,7 @@ def _run_node(start: Start) -> None:
         os.execvp(start.command[0], start.command)  # noqa: S606 - no shell on purpose.
     except OSError as error:
         sys.stderr.write(f"chaosctl: cannot execute {start.command[0]!r}: {error.strerror}\n")
-        sys.exit(CANNOT_EXECUTE)
+        sys.exit(CANNOT_EXECUTE_STATUS)
 
 
 def _preload_pattern(settings: Settings) -> None:
@@ -225,6 +251,9 @@ def _preload_pattern(settings: Settings) -> None:
     with contextlib.suppress(BadInput):  # The node reports this error on its own stderr.
         roles = load_pattern(settings.pattern).role_classes(settings.broken)
         dispatch.handler_table(tuple(roles.values()))
+
+
+# Waiting for processes, and killing them.
 
 
 def _exit_status(pid: int) -> int | None:
@@ -238,13 +267,17 @@ def _exit_status(pid: int) -> int | None:
     return result.si_status if result.si_code == os.CLD_EXITED else -result.si_status
 
 
-def _reap_adopted(known: set[int]) -> None:
-    """Reap adopted children that have ended; stops at a node's own process, whose end must be reported first."""
+def _reap_adopted(node_pids: set[int]) -> None:
+    """Reap the adopted children that have ended, but none of `node_pids`, which only `Forget` may reap.
+
+    `waitid` shows one ended child at a time, and shows the same one until it is reaped. So we cannot look past a node
+    that has ended. The remaining children wait for the call after its `Forget`.
+    """
     if not hasattr(os, "waitid"):
         return
     with contextlib.suppress(ChildProcessError):
         while result := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
-            if result.si_pid in known:
+            if result.si_pid in node_pids:
                 return
             os.waitpid(result.si_pid, 0)
 
@@ -259,7 +292,7 @@ def _reap_all() -> bool:
     return True
 
 
-def _children() -> list[int]:
+def _child_pids() -> list[int]:
     """Return the ids of our children, adopted ones too (Linux; elsewhere none)."""
     children = []
     for path in Path("/proc").glob("[0-9]*/stat"):

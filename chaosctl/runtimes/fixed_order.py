@@ -1,6 +1,9 @@
 """Runs trio with a deterministic, seeded order of tasks.
 
-trio has no public API for this (python-trio/trio#2675), only a private switch that pytest-trio uses for Hypothesis.
+When several tasks are runnable, trio picks their order at random. A simulation must repeat exactly, so its seed has to
+decide. trio has no public API for this (python-trio/trio#2675), only a private switch that pytest-trio uses for
+Hypothesis. With that switch on, trio sorts each batch of runnable tasks and then calls `shuffle`, which we supply.
+
 This module contains every use of trio's internals: the switch, the generator that shuffles tasks, the run queue and the
 table of instruments. pyproject.toml limits trio to tested versions, and a self-test rejects an incompatible one.
 """
@@ -20,8 +23,10 @@ from chaosctl.errors import RunError
 T = TypeVar("T")
 
 TRIO_RUN: Any = getattr(trio._core, "_run", None)
+"""trio's private module with the scheduler. If a version lacks it, the self-test says so."""
 
 
+SELF_TEST_SEED = 1
 SELF_TEST_TASKS = 8
 """Eight tasks run in the expected order by accident once in 40,320 tries."""
 
@@ -35,7 +40,7 @@ def run_in_fixed_order(main: Callable[[], Awaitable[T]], clock: trio.abc.Clock, 
 
     Raises OrderNotFixed if the installed trio does not allow that.
     """
-    _check_order()
+    _enable_fixed_order()
 
     async def prepare_and_run() -> T:
         if threading.current_thread() is threading.main_thread():
@@ -43,7 +48,7 @@ def run_in_fixed_order(main: Callable[[], Awaitable[T]], clock: trio.abc.Clock, 
         _simplify_instruments()
         return await main()
 
-    return _run(prepare_and_run, clock, seed)
+    return _run_with_seed(prepare_and_run, clock, seed)
 
 
 def run_queue() -> Sized:
@@ -58,37 +63,46 @@ def _simplify_instruments() -> None:
     runner.instruments = dict(runner.instruments)
 
 
-def _run(main: Callable[[], Awaitable[T]], clock: trio.abc.Clock | None, seed: int) -> T:
-    before, _thread_random.shuffle = _thread_random.shuffle, Random(seed).shuffle
+def _run_with_seed(main: Callable[[], Awaitable[T]], clock: trio.abc.Clock | None, seed: int) -> T:
+    previous_shuffle = _thread_random.shuffle
+    _thread_random.shuffle = Random(seed).shuffle
     try:
         return trio.run(main, clock=clock)
     finally:
-        _thread_random.shuffle = before
+        _thread_random.shuffle = previous_shuffle
 
 
 @cache
-def _check_order() -> None:
-    """Turn on deterministic scheduling, once per process, and verify that it works."""
-    expected = list(range(SELF_TEST_TASKS))
-    seen = []
-    Random(1).shuffle(expected)
+def _enable_fixed_order() -> None:
+    """Turn on deterministic scheduling, once per process, and verify that it works.
+
+    The self-test starts eight tasks at once. They must run in the order that we get by shuffling eight numbers with the
+    same seed. It also uses the other internals, so a version of trio that has changed one of them fails here.
+    """
+    expected_order = list(range(SELF_TEST_TASKS))
+    Random(SELF_TEST_SEED).shuffle(expected_order)
+    expected_order.reverse()  # trio runs a shuffled batch from its end.
+    actual_order = []
+    queue_length = 0
 
     async def record_turn(number: int) -> None:
-        seen.append(number)
+        actual_order.append(number)
 
     async def main() -> None:
+        nonlocal queue_length
         _simplify_instruments()
         async with trio.open_nursery() as nursery:
             for number in range(SELF_TEST_TASKS):
                 nursery.start_soon(record_turn, number)
-            seen.append(len(run_queue()))  # No task has run yet, so this comes first.
-            _thread_random.shuffle = Random(1).shuffle
+            queue_length = len(run_queue())
+            # Seed only now, so that the batch of these tasks is the first that this generator shuffles.
+            _thread_random.shuffle = Random(SELF_TEST_SEED).shuffle
 
-    with suppress(AttributeError, BaseExceptionGroup):
+    with suppress(AttributeError, BaseExceptionGroup):  # If an internal is missing, the comparison below fails.
         TRIO_RUN._r = _thread_random
         TRIO_RUN._ALLOW_DETERMINISTIC_SCHEDULING = True
-        _run(main, None, 0)
-    if seen != [SELF_TEST_TASKS, *reversed(expected)]:  # trio runs a shuffled batch from its end.
+        _run_with_seed(main, clock=None, seed=0)
+    if queue_length != SELF_TEST_TASKS or actual_order != expected_order:
         raise OrderNotFixed(
             f"trio {trio.__version__} cannot order tasks by a seed, so a simulation would differ each time. "
             "Install trio 0.35, or use real processes."

@@ -1,16 +1,18 @@
-"""Protects a simulation from nondeterministic calls and from busy loops.
+"""Protects a simulation from calls whose results do not follow from the seed.
 
-`guarded` patches the standard library's clocks, random functions, files, sockets and threads. They raise if a node's
-task or one of the `DETERMINISTIC_PACKAGES` calls them, and work normally for other callers. Patching cannot catch an
-earlier `from time import time`, `datetime.now()` or the order of a set; tests/test_pattern_lint.py covers those.
+One `time.time()` in a pattern would make a failure impossible to replay. So the standard library's clocks, random
+functions, files, sockets and threads are patched during a simulation. They raise if a node's task or one of the
+`DETERMINISTIC_PACKAGES` calls them, and work normally for other callers:
 
-`watched` is a watchdog for a node that loops without awaiting, which trio cannot interrupt.
+    chain.py:45: time.time gives another result in each run. Use self.now()
+
+Patching cannot catch an earlier `from time import time`, `datetime.now()` or the order of a set.
+tests/test_pattern_lint.py covers those.
 """
 
 import builtins
 import os
 import random
-import signal
 import socket
 import sys
 import threading
@@ -24,11 +26,10 @@ from typing import Any, NamedTuple
 
 import trio
 
-from chaosctl.errors import own_files
-from chaosctl.runtimes.virtual_clock import VirtualClock
+from chaosctl.error_messages import user_files
 
-inside_node: ContextVar[str] = ContextVar("inside_node", default="")
-"""Name of the node that the current task belongs to, or "" outside of nodes."""
+current_node: ContextVar[str | None] = ContextVar("current_node", default=None)
+"""Name of the node that the current task belongs to, or None outside of nodes."""
 
 DETERMINISTIC_PACKAGES = ("patterns", "node", "network", "faults", "workloads")
 """Packages of chaosctl that are guarded even outside of a node's tasks."""
@@ -51,28 +52,19 @@ RANDOM_FUNCTIONS = (
 )
 CLOCK_FUNCTIONS = "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns"
 
-WATCH_S = 1.0
-"""CPU time between two checks of the watchdog."""
-BUSY_S = 15.0
-"""CPU time without a simulation step after which the watchdog ends the run."""
-
 
 class NotInSimulationError(RuntimeError):
     """Simulated code made a call whose result does not follow from the seed."""
 
 
-class BusyLoop(BaseException):
-    """Interrupts a busy loop. It is a BaseException so that `except Exception` in a pattern cannot swallow it."""
-
-
 @contextmanager
-def guarded() -> Iterator[None]:
+def forbid_nondeterminism() -> Iterator[None]:
     """Make nondeterministic calls raise NotInSimulationError. Blocks in different threads may overlap."""
     token = object()
     with _LOCK:
         _ACTIVE_GUARDS.add(token)
     try:
-        _install(_GUARDED)
+        _install(_REPLACEMENTS)
         yield
     finally:
         with _LOCK:
@@ -81,65 +73,37 @@ def guarded() -> Iterator[None]:
                 _install(_ORIGINALS)
 
 
-@contextmanager
-def watched(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator[None]:
-    """End the simulation if a node computes for `BUSY_S` without awaiting.
-
-    Once `is_interrupted` returns True, as after Ctrl-C, the limit drops to `WATCH_S`. The watchdog uses a signal, so it
-    does nothing outside of the main thread, or on Windows.
-    """
-    if threading.current_thread() is not threading.main_thread() or not hasattr(signal, "setitimer"):
-        yield
-        return
-    last_progress = (-1, -1)
-    stuck_s = 0.0
-    busy_s = BUSY_S
-    every_s = min(WATCH_S, busy_s)
-
-    def on_alarm(_signal: int, _frame: FrameType | None) -> None:
-        nonlocal last_progress, stuck_s
-        progress = (clock.now_ns, clock.steps)
-        stuck_s = stuck_s + every_s if progress == last_progress else 0.0
-        last_progress = progress
-        limit_s = every_s if is_interrupted() else busy_s
-        if stuck_s >= limit_s and inside_node.get():
-            clock.end_by_limit(f"{inside_node.get()} computed for {stuck_s:g} s of CPU time and never waited")
-            raise BusyLoop
-
-    before = signal.signal(signal.SIGVTALRM, on_alarm)
-    signal.setitimer(signal.ITIMER_VIRTUAL, every_s, every_s)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, before)
-
-
-def _wrap(owner: Any, name: str, instead: str) -> Callable[..., Any]:
+def _make_guarded(owner: Any, name: str, instead: str) -> Callable[..., Any]:
     """Return a version of `owner.name` that raises in simulated code, and suggests `instead`."""
     original = getattr(owner, name)
     title = f"{owner.__name__}.{name}".removeprefix("builtins.").removesuffix(".__init__")
 
-    def refusing(*args: Any, **kwargs: Any) -> Any:
+    def guarded(*args: Any, **kwargs: Any) -> Any:
         caller = sys._getframe(1)
-        if _is_own_function(caller) or _is_refused(str(caller.f_globals.get("__name__", ""))):
+        caller_module = str(caller.f_globals.get("__name__", ""))
+        if _is_user_frame(caller) or _must_be_deterministic(caller_module):
             place = f"{caller.f_code.co_filename}:{caller.f_lineno}"
             raise NotInSimulationError(f"{place}: {title} gives another result in each run. Use {instead}")
         return original(*args, **kwargs)
 
-    return refusing
+    return guarded
 
 
-def _is_own_function(frame: FrameType) -> bool:
+def _is_user_frame(frame: FrameType) -> bool:
     """Return whether a frame is the user's code in this run, such as a workload, which runs outside of nodes."""
-    return frame.f_code.co_filename in own_files and trio.lowlevel.in_trio_run()
+    return frame.f_code.co_filename in user_files and trio.lowlevel.in_trio_run()
 
 
-def _is_refused(module: str) -> bool:
-    top, _, rest = module.partition(".")
-    if top == "chaosctl" and rest.partition(".")[0] in DETERMINISTIC_PACKAGES:
+def _must_be_deterministic(module: str) -> bool:
+    """Return whether a call from this module, at this moment, could influence the run.
+
+    Our deterministic packages are always guarded. Any other module, such as a library that a pattern uses, is guarded
+    only while a node's task is running it.
+    """
+    top_level, _, rest = module.partition(".")
+    if top_level == "chaosctl" and rest.partition(".")[0] in DETERMINISTIC_PACKAGES:
         return True
-    return bool(inside_node.get()) and top not in TRUSTED_PACKAGES
+    return current_node.get() is not None and top_level not in TRUSTED_PACKAGES
 
 
 class _ForbiddenCall(NamedTuple):
@@ -164,11 +128,11 @@ def _forbidden_calls() -> Iterator[_ForbiddenCall]:
     yield _ForbiddenCall(threading.Thread, "start", "self.spawn")
 
 
-_Functions = list[tuple[Any, dict[str, Callable[..., Any]]]]
+_Patches = list[tuple[Any, dict[str, Callable[..., Any]]]]
 """Modules and classes, each with the functions to set on it by name."""
 
 
-def _install(patches: _Functions) -> None:
+def _install(patches: _Patches) -> None:
     for owner, functions in patches:
         if isinstance(owner, ModuleType):
             vars(owner).update(functions)  # Twice as fast as setattr, and done for every run of a search.
@@ -177,19 +141,19 @@ def _install(patches: _Functions) -> None:
                 setattr(owner, name, function)
 
 
-def _build_patches() -> tuple[_Functions, _Functions]:
+def _build_patches() -> tuple[_Patches, _Patches]:
     """Return the original functions and their guarded replacements, grouped by module or class."""
     originals: dict[Any, dict[str, Any]] = {}
-    refusing: dict[Any, dict[str, Any]] = {}
+    replacements: dict[Any, dict[str, Any]] = {}
     for owner, name, instead in _forbidden_calls():
         originals.setdefault(owner, {})[name] = vars(owner)[name]
-        refusing.setdefault(owner, {})[name] = _wrap(owner, name, instead)
-    return list(originals.items()), list(refusing.items())
+        replacements.setdefault(owner, {})[name] = _make_guarded(owner, name, instead)
+    return list(originals.items()), list(replacements.items())
 
 
-_ORIGINALS, _GUARDED = _build_patches()
+_ORIGINALS, _REPLACEMENTS = _build_patches()
 
 _LOCK = threading.Lock()
 
 _ACTIVE_GUARDS: set[object] = set()
-"""One token per open `guarded` block. The last block to exit restores the original functions."""
+"""One token per open `forbid_nondeterminism` block. The last block to exit restores the original functions."""

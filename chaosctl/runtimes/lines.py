@@ -11,32 +11,33 @@ class LineSplitter:
     """Takes chunks of any size and returns complete lines. Buffers at most `MAX_LINE_BYTES` between calls."""
 
     def __init__(self) -> None:
-        self._rest = bytearray()
-        self._is_skipping = False
-        self._too_long: list[bytes] = []
+        self._unfinished = bytearray()
+        self._is_skipping = False  # True from the moment that a line is too long until its newline arrives.
+        self._too_long_excerpts: list[bytes] = []
 
     def feed(self, data: bytes) -> list[bytes]:
         """Return the lines that this data completes, without their newlines."""
         *lines, rest = data.split(b"\n")
         if lines:
-            lines[0] = bytes(self._rest) + lines[0]
-            self._rest.clear()
+            lines[0] = bytes(self._unfinished) + lines[0]
+            self._unfinished.clear()
             if self._is_skipping:
                 self._is_skipping = False
-                del lines[0]
+                del lines[0]  # The end of the line that was too long.
+
         if not self._is_skipping:
-            self._rest += rest
-            if len(self._rest) > MAX_LINE_BYTES:
-                self._too_long.append(bytes(self._rest[:EXCERPT_BYTES]))
-                self._rest.clear()
+            self._unfinished += rest
+            if len(self._unfinished) > MAX_LINE_BYTES:
+                self._too_long_excerpts.append(bytes(self._unfinished[:EXCERPT_BYTES]))
+                self._unfinished.clear()
                 self._is_skipping = True
         return lines
 
     def take_too_long(self) -> list[bytes]:
         """Return excerpts of the lines that were skipped since the last call."""
-        heads, self._too_long = self._too_long, []
-        return heads
+        excerpts, self._too_long_excerpts = self._too_long_excerpts, []
+        return excerpts
 
-    def rest(self) -> bytes:
+    def unfinished_line(self) -> bytes:
         """Return the incomplete line at the end of the stream so far."""
-        return bytes(self._rest)
+        return bytes(self._unfinished)

@@ -1,7 +1,10 @@
 """Runs a built-in node as a process that speaks Maelstrom's protocol on stdin and stdout.
 
-The node stores its data in a directory and exits when stdin closes. The supervisor imports this module and then forks,
-so importing it must not start threads or create trio objects.
+That protocol is one JSON message per line. The node's own code reaches the world only through a *host*, which gives it
+time, a disk and an output. This module has the host for a real process, and `simulated_node.py` has the other one.
+
+The node stores its data in a directory and exits when stdin closes. The supervisor, which starts all nodes, imports
+this module and then forks. So importing it must not start threads or create trio objects.
 """
 
 import os
@@ -19,7 +22,8 @@ from typing import NoReturn
 import trio
 
 from chaosctl.backends.servers import ServerBackends
-from chaosctl.errors import NODE_EXIT, BadInput, ExitCode, last_line
+from chaosctl.error_messages import node_exit_line
+from chaosctl.errors import NODE_EXIT_PREFIX, BadInput, ExitCode
 from chaosctl.node.host import Disk, Settings, run_time_ns
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
@@ -35,7 +39,7 @@ MAX_INPUT_LINE_BYTES = 8 << 20
 MAX_BUFFERED_BYTES = 1 << 20
 """With more pending output than this, the whole node blocks, like any process that writes to a full pipe."""
 
-SLOT_BYTES = 256
+POINT_LINE_BYTES = 256
 """Fixed length of a line in the `points` file: a 10-digit count, a space, and the padded name."""
 
 DRAIN_TIMEOUT_S = 5.0
@@ -53,21 +57,24 @@ def main(pattern: Pattern, settings: Settings) -> None:
             with tempfile.TemporaryDirectory(prefix="chaosctl-node-") as directory:
                 _run(pattern, settings, Path(directory))
     except* BadInput as errors:
-        message = "\n".join(_messages(errors))
+        message = "\n".join(_error_messages(errors))
     if message:
         sys.stderr.write(f"{message}\n")
         sys.exit(ExitCode.BAD_INPUT)
 
 
 class StdioHost:
-    """Implements `node.host.Host` with real time, stdout and SQLite."""
+    """Implements `node.host.Host` with real time, stdout and SQLite.
+
+    On a busy machine, a run is in slow motion: one second for the node takes `slowdown` real seconds.
+    """
 
     def __init__(self, settings: Settings, directory: Path) -> None:
         self.disk: Disk = SqliteDisk(directory, settings.slowdown)
         self.stdout = Stdout(STDOUT)
         self.transmit = self.stdout.write
         self.is_drained = self.stdout.is_drained
-        self._points = Counters(directory / "points")
+        self._points = PointCounters(directory / "points")
         self._origin_ns = settings.origin_ns or time.monotonic_ns()
         self._slowdown = settings.slowdown
 
@@ -83,7 +90,7 @@ class StdioHost:
     async def crash(self, why: str) -> NoReturn:
         """Drain stdout and kill this process."""
         self.stdout.drain()
-        sys.stderr.write(f"{NODE_EXIT}{why}\n")
+        sys.stderr.write(f"{NODE_EXIT_PREFIX}{why}\n")
         sys.stderr.flush()
         os.kill(os.getpid(), signal.SIGKILL)
         raise AssertionError("SIGKILL does not return")
@@ -101,14 +108,14 @@ class Stdout:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._buffer = bytearray()
-        self._writer = trio.lowlevel.ParkingLot()
+        self._idle_writer = trio.lowlevel.ParkingLot()
         os.set_blocking(descriptor, False)
 
     def write(self, line: bytes) -> None:
         """Buffer a line. Blocks the event loop if the buffer exceeds `MAX_BUFFERED_BYTES`."""
         self._buffer += line
         self._buffer += b"\n"
-        self._writer.unpark()
+        self._idle_writer.unpark()
         if len(self._buffer) > MAX_BUFFERED_BYTES:
             self.drain(timeout_s=None)
 
@@ -120,13 +127,14 @@ class Stdout:
         """Block until the buffer is empty, or until the pipe has been full for `timeout_s` (None: no limit)."""
         poll = select.poll()
         poll.register(self._descriptor, select.POLLOUT)
-        while self._buffer and poll.poll(None if timeout_s is None else timeout_s * 1000):
+        timeout_ms = None if timeout_s is None else timeout_s * 1000
+        while self._buffer and poll.poll(timeout_ms):
             self._write_some()
 
     async def write_forever(self) -> None:
         while True:
             if not self._buffer:
-                await self._writer.park()
+                await self._idle_writer.park()
             if not self._write_some():
                 await trio.lowlevel.wait_writable(self._descriptor)
 
@@ -142,28 +150,34 @@ class Stdout:
         return True
 
 
-class Counters:
-    """A file that counts how often each armed point was passed. An update is one `pwrite`, so it survives SIGKILL."""
+class PointCounters:
+    """A file that counts how often the node has passed each *point*, a named place in its code.
+
+    A fault can wait for the third pass of a point, and the node may crash and restart before that. So the counts must
+    survive SIGKILL. Each point has a line of fixed length, which one `pwrite` replaces.
+    """
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
-        self._slots: dict[str, int] = {}
+        self._line_numbers: dict[str, int] = {}
         self._counts: dict[str, int] = {}
         lines = os.read(self._file, os.fstat(self._file).st_size).decode().splitlines()
         for number, line in enumerate(lines):
             count, _, name = line.rstrip().partition(" ")
-            self._slots[name] = number
+            self._line_numbers[name] = number
             self._counts[name] = int(count)
 
     def read(self) -> dict[str, int]:
-        """Return the counts as earlier incarnations left them."""
+        """Return the counts as they were when this process started."""
         return dict(self._counts)
 
     def write(self, name: str, count: int) -> None:
-        slot = self._slots.setdefault(name, len(self._slots))
-        line = f"{count:010} {name}".ljust(SLOT_BYTES - 1).encode() + b"\n"
-        assert len(line) == SLOT_BYTES, f"a point's name is too long: {name}"
-        os.pwrite(self._file, line, slot * SLOT_BYTES)
+        if name not in self._line_numbers:
+            self._line_numbers[name] = len(self._line_numbers)  # A new point gets the next free line.
+        line_number = self._line_numbers[name]
+        line = f"{count:010} {name}".ljust(POINT_LINE_BYTES - 1).encode() + b"\n"
+        assert len(line) == POINT_LINE_BYTES, f"a point's name is too long: {name}"
+        os.pwrite(self._file, line, line_number * POINT_LINE_BYTES)
 
 
 async def read_lines(descriptor: int) -> AsyncIterator[bytes]:
@@ -201,15 +215,15 @@ async def _serve(host: StdioHost, node: Node) -> None:
 def _print_exception(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
     """Print the traceback, followed by the one-line summary that reports show."""
     sys.__excepthook__(kind, error, trace)
-    sys.stderr.write(f"{last_line(error)}\n")
+    sys.stderr.write(f"{node_exit_line(error)}\n")
 
 
-def _messages(group: BaseExceptionGroup[BadInput]) -> list[str]:
+def _error_messages(group: BaseExceptionGroup[BadInput]) -> list[str]:
     """Return the messages of all errors in a nested exception group."""
     messages = []
     for error in group.exceptions:
         if isinstance(error, BaseExceptionGroup):
-            messages += _messages(error)
+            messages += _error_messages(error)
         else:
             messages.append(str(error))
     return messages

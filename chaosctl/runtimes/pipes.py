@@ -1,5 +1,8 @@
 """The runner's ends of a node's pipes, with bounded memory and fair turns.
 
+The *runner* is the main process of a run. It writes to each node's stdin through an `Outbox`, reads its stdout with
+`read_chunks`, and saves its stderr with `copy_to_log`.
+
 Readers take one chunk and then yield to other tasks. A node that floods its stdout therefore blocks on the full pipe;
 it cannot fill the runner's memory or starve other nodes. All descriptors must be non-blocking.
 """
@@ -27,7 +30,7 @@ MAX_QUEUE_BYTES = 64 << 20
 """Bounds an Outbox with few but long lines, for example while its node is paused."""
 
 MAX_LOG_BYTES = 10 << 20
-"""Bounds a node's stderr log, over all its incarnations."""
+"""Bounds a node's stderr log, which all its restarts share."""
 
 LOG_FULL_NOTICE = b"\nchaosctl: the log is full: what this node wrote after this was dropped\n"
 
@@ -39,10 +42,10 @@ class Outbox:
         self._limit = limit
         self._queue: deque[bytes] = deque()
         self._queue_bytes = 0
-        self._unwritten = b""
-        self._written: deque[bytes] = deque()
-        self._written_bytes = 0
-        self._filled = trio.Event()
+        self._unwritten = b""  # The rest of the batch that is being written.
+        self._recent_writes: deque[bytes] = deque()  # A copy of all that can still be in the pipe.
+        self._recent_write_bytes = 0
+        self._has_lines = trio.Event()
 
     def put(self, line: bytes) -> bool:
         """Queue a line; False if the queue is full."""
@@ -50,30 +53,31 @@ class Outbox:
             return False
         self._queue.append(line)
         self._queue_bytes += len(line)
-        self._filled.set()
+        self._has_lines.set()
         return True
 
     async def write_to(self, descriptor: int) -> None:
         """Write queued lines until cancelled, or until the reader closes its end."""
         while True:
             if not self._queue:
-                self._filled = trio.Event()
-                await self._filled.wait()
+                self._has_lines = trio.Event()  # A trio event cannot be cleared, so we replace it.
+                await self._has_lines.wait()
             else:
                 await trio.lowlevel.checkpoint()
-            self._unwritten = self._take()
+            self._unwritten = self._take_batch()
             try:
                 await self._write_all(descriptor)
             except (BrokenPipeError, ConnectionResetError):
                 return
 
-    def lines_left(self, descriptor: int) -> int:
+    def count_unread_lines(self, descriptor: int) -> int:
         """Return how many lines an exited reader left unread: queued, partly written, or still in the pipe."""
         unread_bytes = _unread_bytes(descriptor)
-        in_pipe = b"".join(self._written)[-unread_bytes:] if unread_bytes else b""
+        in_pipe = b"".join(self._recent_writes)[-unread_bytes:] if unread_bytes else b""
         return len(self._queue) + self._unwritten.count(b"\n") + in_pipe.count(b"\n")
 
-    def _take(self) -> bytes:
+    def _take_batch(self) -> bytes:
+        """Remove about one pipe's capacity of lines from the queue, and return them joined."""
         lines = []
         size = 0
         while self._queue and size < PIPE_BYTES:
@@ -90,15 +94,19 @@ class Outbox:
             except BlockingIOError:
                 await trio.lowlevel.wait_writable(descriptor)
             else:
-                self._remember(self._unwritten[:count])
+                self._remember_written(self._unwritten[:count])
                 self._unwritten = self._unwritten[count:]
 
-    def _remember(self, data: bytes) -> None:
-        """Keep the last `PIPE_BYTES` written. The kernel counts only unread bytes, and `lines_left` needs lines."""
-        self._written.append(data)
-        self._written_bytes += len(data)
-        while self._written_bytes - len(self._written[0]) >= PIPE_BYTES:
-            self._written_bytes -= len(self._written.popleft())
+    def _remember_written(self, data: bytes) -> None:
+        """Keep at least the last `PIPE_BYTES` that were written, for `count_unread_lines`.
+
+        The kernel tells us only how many bytes are left in a pipe. They are the last ones that we wrote, so we can
+        count the newlines in our copy.
+        """
+        self._recent_writes.append(data)
+        self._recent_write_bytes += len(data)
+        while self._recent_write_bytes - len(self._recent_writes[0]) >= PIPE_BYTES:
+            self._recent_write_bytes -= len(self._recent_writes.popleft())
 
 
 async def read_chunks(descriptor: int) -> AsyncIterator[bytes]:

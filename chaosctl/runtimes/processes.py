@@ -7,6 +7,9 @@
 The `Supervisor` starts and reaps the processes. Lines and signals go directly from the runner to the nodes. A node runs
 in `settings.directory`, and its stderr goes to `stderr.log` next to that directory. Leaving the block kills all nodes.
 Each start of a node is a new process, and its *incarnation* is the number of that start.
+
+The *runner* is the process that runs this code. Times are *run time*, the clock of the experiment. On a busy machine it
+passes slower than real time: see `delays.py`.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ import trio
 from chaosctl.errors import RunError
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.node.messages import RUNNER
-from chaosctl.runtimes.delays import MANY_NODES, waited_ns
+from chaosctl.runtimes.delays import MANY_NODES, Stall, cpu_wait_ns
 from chaosctl.runtimes.lines import LineSplitter
 from chaosctl.runtimes.pipes import PIPE_BYTES, Outbox, copy_to_log, read_chunks
 from chaosctl.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, Timer
@@ -43,6 +46,11 @@ STARTUP_S_PER_NODE = 0.5
 
 MAX_PENDING_ORDERS = 100_000
 """Bounds the queue to the supervisor. Only a bug can fill it."""
+
+STREAMS_PER_NODE = 3
+"""stdin, stdout and stderr."""
+
+MAX_DESCRIPTORS_PER_READ = 64
 
 DRAIN_TIMEOUT_S = 0.2
 """Time for a node's streams to close after its exit. A child that left the process group may keep them open."""
@@ -81,7 +89,7 @@ class Processes:
         self._socket.setblocking(False)  # noqa: FBT003 - the standard library's own signature.
         self._nursery = await self._nursery_context.__aenter__()
         self._nursery.start_soon(self._timers.run)
-        self._nursery.start_soon(self._timers.delays.watch, self._pids)
+        self._nursery.start_soon(self._timers.delays.watch, self._watched_pids)
         self._nursery.start_soon(self._orders.write_to, self._socket.fileno())
         self._nursery.start_soon(self._read_reports)
         return self
@@ -101,6 +109,8 @@ class Processes:
                 return False
             raise group.exceptions[0] from None  # Callers expect a bare RunError, not a group.
 
+    # The methods of `Runtime`.
+
     def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Timer:  # noqa: ARG002
         """Schedule an action, which may run up to 1 ms late. `rank` matters only in simulation."""
         return self._timers.call_at(time_ns, action)
@@ -116,12 +126,13 @@ class Processes:
         except OSError as error:
             raise RunError(f"cannot create the data folder of {launch.node}: {error}") from error
         command = None if launch.command is None else _resolve_command(launch.command)
+
         self._running[launch.node] = _Process(launch, requested_ns=self.now_ns())
-        if self._input_allowed.is_set() and len(self._starting()) > MANY_NODES:
-            self._input_allowed = trio.Event()
+        if self._input_allowed.is_set() and len(self._starting_processes()) > MANY_NODES:
+            self._input_allowed = trio.Event()  # No starting node gets input until `_await_startup` sets this.
             self._nursery.start_soon(self._await_startup)
         settings = msgspec.structs.replace(launch.settings, directory=str(directory))
-        self._order(Start(launch.node, launch.incarnation, command, settings))
+        self._send_order(Start(launch.node, launch.incarnation, command, settings))
 
     def kill(self, node: str) -> None:
         """SIGKILL the node's process group, now or as soon as it exists."""
@@ -132,8 +143,9 @@ class Processes:
     def pause(self, node: str) -> None:
         """SIGSTOP the node and its children, now or as soon as it exists.
 
-        For a service such as PostgreSQL, the top process is an adapter, which starts the server and forwards requests
-        to it. Only the server stays stopped: a stopped adapter would later flood it with old requests.
+        For a service such as PostgreSQL, the top process is our adapter, which starts the server and forwards requests
+        to it. We stop the whole tree, and then let the adapter continue. If it stayed stopped, requests would pile up
+        in its stdin, and it would flood the server with them after the pause.
         """
         process = self._running.get(node)
         if process is None:
@@ -155,8 +167,8 @@ class Processes:
         process = self._running.get(node)
         return process is not None and process.inbox.put(line)
 
-    def peek_delays(self) -> tuple[tuple[int, int], ...]:
-        return self._timers.delays.peek()
+    def peek_stalls(self) -> tuple[Stall, ...]:
+        return self._timers.delays.peek_stalls()
 
     def kept_waiting_ns(self, node: str) -> int:
         """Return the run time that the node has spent waiting for its start and for a CPU."""
@@ -164,22 +176,24 @@ class Processes:
         if process is None:
             return 0
         startup_ns = (process.input_since_ns or self.now_ns()) - process.requested_ns
-        return startup_ns + round(waited_ns(process.pid) / self.slowdown)
+        return startup_ns + round(cpu_wait_ns(process.pid) / self.slowdown)
 
-    def inbox_left(self, node: str) -> int:
+    def unread_line_count(self, node: str) -> int:
         return self._unread_lines.get(node, 0)
 
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
         return read_excerpt(*self._logs[node]) if node in self._logs else StderrExcerpt()
 
     def roots(self) -> dict[str, int]:
-        """Return the ID of each running node's top process."""
+        """Return the ID of each running node's top process, which is the root of its process tree."""
         return {node: process.pid for node, process in tuple(self._running.items()) if process.pid}
 
-    def _pids(self) -> dict[str, int]:
+    def _watched_pids(self) -> dict[str, int]:
         return self.roots() | {RUNNER: os.getpid()}
 
-    def _order(self, order: Order) -> None:
+    # Talking to the supervisor.
+
+    def _send_order(self, order: Order) -> None:
         is_queued = self._orders.put(msgspec.json.encode(order))
         assert is_queued, "the supervisor does not take its orders"
 
@@ -187,6 +201,7 @@ class Processes:
         """Handle the supervisor's reports until cancelled. Raises RunError if the supervisor exits."""
         reports = msgspec.json.Decoder(Report)
         lines = LineSplitter()
+        # Descriptors arrive beside the bytes, in the same order. Each `Started` report takes the oldest three.
         descriptors: deque[int] = deque()
         while True:
             data, received = await self._receive()
@@ -194,7 +209,7 @@ class Processes:
             for line in lines.feed(data):
                 report = reports.decode(line)
                 if isinstance(report, Started):
-                    self._on_started(report, [descriptors.popleft() for _ in range(3)])
+                    self._on_started(report, [descriptors.popleft() for _ in range(STREAMS_PER_NODE)])
                 elif isinstance(report, Exited):
                     self._on_exited(report)
                 else:
@@ -204,7 +219,7 @@ class Processes:
         """Return the next bytes from the supervisor, and the attached descriptors in non-blocking mode."""
         await trio.lowlevel.wait_readable(self._socket)
         try:
-            data, descriptors, flags, _ = socket.recv_fds(self._socket, 1 << 16, 64)
+            data, descriptors, flags, _ = socket.recv_fds(self._socket, PIPE_BYTES, MAX_DESCRIPTORS_PER_READ)
         except ConnectionResetError:
             data = b""
         if not data:
@@ -217,6 +232,7 @@ class Processes:
         return data, descriptors
 
     def _on_started(self, report: Started, descriptors: list[int]) -> None:
+        """Note the new process ID, and send the signal that `kill` or `pause` could not send without it."""
         process = self._running[report.node]
         process.pid = report.pid
         if process.is_killed:
@@ -229,9 +245,11 @@ class Processes:
         process = self._running[report.node]
         process.pid = 0
         process.status = report.status
-        self._order(Forget(report.pid))
+        self._send_order(Forget(report.pid))
         process.drain_scope.deadline = trio.current_time() + DRAIN_TIMEOUT_S
-        process.ended.set()
+        process.has_exited.set()
+
+    # The streams of a node.
 
     async def _serve_streams(self, process: _Process, descriptors: list[int]) -> None:
         """Serve a node's three streams until it has exited and its output is read, then call `on_exit`."""
@@ -246,11 +264,11 @@ class Processes:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write_input, process, stdin)
                 await self._read_output(process, stdout, stderr, lines, log)
-                await process.ended.wait()
+                await process.has_exited.wait()
                 nursery.cancel_scope.cancel()
 
             self._report_last_output(process, stdout, lines)
-            self._unread_lines[launch.node] = process.inbox.lines_left(stdin)
+            self._unread_lines[launch.node] = process.inbox.count_unread_lines(stdin)
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)
@@ -271,8 +289,9 @@ class Processes:
         if process.drain_scope.cancelled_caught:  # There was no end of file, so the pipe may still hold output.
             with suppress(BlockingIOError):
                 self._report_lines(node, lines, os.read(stdout, PIPE_BYTES))
-        if lines.rest() and not process.is_killed:
-            self.on_problem(node, "unfinished-line", lines.rest())
+        # Our own SIGKILL can cut a line short, and that is not the node's mistake.
+        if lines.unfinished_line() and not process.is_killed:
+            self.on_problem(node, "unfinished-line", lines.unfinished_line())
 
     async def _write_input(self, process: _Process, stdin: int) -> None:
         await self._input_allowed.wait()
@@ -284,22 +303,23 @@ class Processes:
 
         Otherwise the first nodes hold elections among themselves and take the CPU from those that are still starting.
         """
-        with trio.move_on_after(STARTUP_S_PER_NODE * len(self._starting())):
+        with trio.move_on_after(STARTUP_S_PER_NODE * len(self._starting_processes())):
             idle_polls = 0
             while idle_polls < 2:  # Twice in a row, because a program may also block briefly during startup.
                 await trio.sleep(STARTUP_POLL_S)
-                are_idle = all(process.pid and is_waiting(process.pid) for process in self._starting())
+                are_idle = all(process.pid and is_waiting(process.pid) for process in self._starting_processes())
                 idle_polls = idle_polls + 1 if are_idle else 0
         self._input_allowed.set()
 
-    def _starting(self) -> list[_Process]:
+    def _starting_processes(self) -> list[_Process]:
+        """Return the processes that have not been given any input yet."""
         return [process for process in self._running.values() if not process.input_since_ns]
 
     def _report_lines(self, node: str, lines: LineSplitter, data: bytes) -> None:
         for line in lines.feed(data):
             self.on_line(node, line)
-        for head in lines.take_too_long():
-            self.on_problem(node, "line-too-long", head)
+        for excerpt in lines.take_too_long():
+            self.on_problem(node, "line-too-long", excerpt)
 
 
 @dataclass
@@ -316,7 +336,8 @@ class _Process:
     is_killed: bool = False
     is_paused: bool = False
     status: int = 0
-    ended: trio.Event = field(default_factory=trio.Event)
+    """The exit status, once `has_exited` is set."""
+    has_exited: trio.Event = field(default_factory=trio.Event)
     drain_scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     """Encloses the readers of stdout and stderr. It gets a deadline when the process exits."""
 

@@ -1,4 +1,11 @@
-"""The interface through which the runner controls time and nodes, on real processes and in simulation alike."""
+"""The interface through which the runner controls time and nodes, on real processes and in simulation alike.
+
+A runtime knows nothing about protocols or faults. To it, a node is a program that reads and writes lines, and each
+start of a node is a new *incarnation*. `processes.py` and `simulation.py` are the two implementations.
+
+All times are *run time*, the clock that the nodes see. In simulation it jumps from event to event. On processes it is
+real time divided by `slowdown`. A *stall* is a time in which a process could have run, but the machine gave it no CPU.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +15,10 @@ from typing import Literal, Protocol
 import msgspec
 
 from chaosctl.node.host import Settings
-from chaosctl.runtimes.delays import Delay
+from chaosctl.runtimes.delays import MachineDelay, Stall
 from chaosctl.runtimes.stderr_log import StderrExcerpt
 
-KILLED = -9
+KILLED_STATUS = -9
 """The exit status of a node after SIGKILL, also in simulation."""
 
 MAX_INBOX_LINES = 10_000
@@ -37,14 +44,22 @@ class Runtime(Protocol):
     on_problem: Callable[[str, OutputProblem, bytes], None]
     """Called with (node, problem, excerpt) for output that is not a complete line."""
 
+    # Time.
+
     def now_ns(self) -> int:
         """Return the run time since the runtime was created, which is before the workload's time 0."""
 
     def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Timer:
-        """Schedule an action. Simultaneous actions run by ascending rank, then in the order of the calls."""
+        """Schedule an action. Simultaneous actions run in the order of the calls.
+
+        In simulation, a lower `rank` goes first among them. The network uses this to order messages that arrive at the
+        same instant, before or after the timers, which have rank 0.
+        """
 
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `now_ns` reaches `time_ns`."""
+
+    # Nodes.
 
     def start(self, launch: Launch) -> None:
         """Start an incarnation without waiting for it. Raises RunError if it cannot be started."""
@@ -61,16 +76,18 @@ class Runtime(Protocol):
     def deliver(self, node: str, line: bytes) -> bool:
         """Queue a line for the node's stdin. Returns False if the inbox is full."""
 
-    def take_delay(self) -> Delay:
+    # What explains a slow node or an exit.
+
+    def take_delay(self) -> MachineDelay:
         """Return how long the machine kept processes waiting since the last call, the runner included."""
 
-    def peek_delays(self) -> tuple[tuple[int, int], ...]:
-        """Return `Delay.per_window` since the last `take_delay`, without a reset."""
+    def peek_stalls(self) -> tuple[Stall, ...]:
+        """Return `MachineDelay.stalls` since the last `take_delay`, without a reset."""
 
     def kept_waiting_ns(self, node: str) -> int:
         """Return for how much run time the machine kept the node's last incarnation from starting and running."""
 
-    def inbox_left(self, node: str) -> int:
+    def unread_line_count(self, node: str) -> int:
         """Return how many delivered lines were unread when the node last exited."""
 
     def stderr_excerpt(self, node: str) -> StderrExcerpt:

@@ -1,4 +1,7 @@
-"""One incarnation of a simulated node, with crashes and pauses that behave like SIGKILL and SIGSTOP.
+"""A simulated node, with crashes and pauses that behave like SIGKILL and SIGSTOP.
+
+The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each start of the
+node is an *incarnation*, and gets a new `SimulatedHost`. Only the `Machine` survives from one to the next.
 
 A killed process runs no cleanup code, but a cancelled task does. So a crash first marks the host as exited: after that,
 the node's `finally` blocks cannot send, store or sleep. A pause defers the node's input and timers until it resumes.
@@ -14,13 +17,15 @@ import trio
 from outcome import Error, Value, acapture
 from trio.lowlevel import wait_task_rescheduled
 
-from chaosctl.errors import NODE_EXIT, blame
+from chaosctl.error_messages import blame
+from chaosctl.errors import NODE_EXIT_PREFIX
 from chaosctl.node.host import Disk
 from chaosctl.runtimes.memory_disk import MemoryDisk
-from chaosctl.runtimes.runtime import KILLED, MAX_INBOX_LINES
-from chaosctl.runtimes.virtual_clock import Scheduled, VirtualClock, Wakeup, to_ns
+from chaosctl.runtimes.runtime import KILLED_STATUS, MAX_INBOX_LINES
+from chaosctl.runtimes.virtual_clock import Scheduled, VirtualClock, Wakeup
+from chaosctl.units import to_ns
 
-FAILED = 1
+FAILED_STATUS = 1
 """The exit status of a node that raised an exception."""
 
 
@@ -44,7 +49,7 @@ class Machine(msgspec.Struct):
     name: str
     disk: MemoryDisk
     points: dict[str, int] = msgspec.field(default_factory=dict)
-    """How often the node has passed each armed point."""
+    """How often the node has passed each point, a named place in its code. Counted only if a fault waits there."""
     stderr: list[str] = msgspec.field(default_factory=list)
 
 
@@ -66,7 +71,7 @@ class SimulatedHost:
         self.disk: Disk = self._disk
         self.has_exited = False
         self.is_paused = False
-        self.held: list[Scheduled] = []  # Timers that expired during the current pause.
+        self.deferred_timers: list[Scheduled] = []  # Timers that expired during the current pause.
         self.inbox: deque[bytes] = deque()
         self.stderr_start = len(machine.stderr)  # Earlier entries belong to earlier incarnations.
         self._machine = machine
@@ -74,11 +79,13 @@ class SimulatedHost:
         self._on_exit = on_exit
         self._scope = trio.CancelScope()
         self._program: Program | None = None
-        self._is_reading = False
+        self._is_read_scheduled = False
 
-    async def run_program(self, start: Callable[["SimulatedHost"], Program]) -> None:
-        """Create the program with `start` and run it. An exception goes to stderr, as in a process."""
-        match await acapture(self._run, start):
+    # What the simulation does to the node.
+
+    async def run_program(self, create_program: Callable[["SimulatedHost"], Program]) -> None:
+        """Create the program and run it. An exception goes to stderr, as in a process."""
+        match await acapture(self._run, create_program):
             case Error(failure):
                 self._fail(failure)
             case Value():
@@ -93,8 +100,11 @@ class SimulatedHost:
             self._on_exit(status)
 
     def deliver(self, line: bytes) -> bool:
-        """Put a line into the inbox; False if it is full."""
-        must_queue = self.inbox or self._is_reading or self.is_paused or self.has_exited
+        """Hand a line to the program, or queue it if it must wait. Returns False if the inbox is full.
+
+        A line waits if the node cannot run, or if earlier lines are still being handed over, which it must not pass.
+        """
+        must_queue = self.inbox or self._is_read_scheduled or self.is_paused or self.has_exited
         if self._program is not None and not must_queue:
             self._program.receive(line)
             return True
@@ -109,22 +119,24 @@ class SimulatedHost:
     def resume(self) -> None:
         """Fire the deferred timers in their original order, then deliver the inbox."""
         self.is_paused = False
-        held, self.held = self.held, []
-        for event in held:
-            self.clock.put(self.clock.now_ns, event)
+        for timer in self.deferred_timers:
+            self.clock.schedule(self.clock.now_ns, timer)
+        self.deferred_timers.clear()
         self._read_soon()
+
+    # What the node's own code calls.
 
     def now_ns(self) -> int:
         return self.clock.now_ns
 
     async def sleep(self, seconds: float) -> None:
-        await self.wait(self.clock.now_ns + to_ns(seconds))
+        await self.sleep_until(self.clock.now_ns + to_ns(seconds))
 
-    async def wait(self, time_ns: int) -> None:
+    async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `time_ns`, or until the end of a pause that includes it."""
         self.raise_if_exited()
         wakeup = _PausableWakeup(self)
-        self.clock.put(time_ns, wakeup)
+        self.clock.schedule(time_ns, wakeup)
         await wait_task_rescheduled(wakeup.abort)
 
     def timeout(self, seconds: float) -> "_PausableTimeout":
@@ -139,8 +151,8 @@ class SimulatedHost:
         return True
 
     async def crash(self, why: str) -> None:
-        self._machine.stderr.append(f"{NODE_EXIT}{why}\n")
-        self.end(KILLED)
+        self._machine.stderr.append(f"{NODE_EXIT_PREFIX}{why}\n")
+        self.end(KILLED_STATUS)
         await trio.sleep_forever()
 
     def recall_points(self) -> Mapping[str, int]:
@@ -154,33 +166,37 @@ class SimulatedHost:
         if self.has_exited:
             raise HostExited
 
-    async def _run(self, start: Callable[["SimulatedHost"], Program]) -> None:
+    async def _run(self, create_program: Callable[["SimulatedHost"], Program]) -> None:
         with self._scope:
-            self._program = start(self)
+            self._program = create_program(self)
             self._read_soon()
             await self._program.run()
 
     def _fail(self, failure: BaseException) -> None:
-        """Turn an Exception into a failed exit of this node. Re-raise the rest, such as KeyboardInterrupt."""
+        """Handle what the program raised, which may be a group with three kinds of exceptions.
+
+        An ordinary Exception is a bug in the node, which exits as a process would. HostExited only says that the node
+        has crashed before, so we drop it. The rest, such as KeyboardInterrupt, concerns the whole simulation.
+        """
         bugs, rest = BaseExceptionGroup("the node failed", [failure]).split(Exception)
         if bugs is not None:
             self._machine.stderr.append("".join(traceback.format_exception(failure)) + f"{blame(failure)}\n")
-            self.end(FAILED)
+            self.end(FAILED_STATUS)
         if rest is not None:
-            refused, rest = rest.split(HostExited)
-            assert refused is None or self.has_exited, "only a dead node's calls are refused"
+            host_exited, rest = rest.split(HostExited)
+            assert host_exited is None or self.has_exited, "only a dead node's calls are refused"
         if rest is not None:
             raise rest
 
     def _read_soon(self) -> None:
         """Schedule `_read`. Events run only while all tasks are blocked, so the program has started by then."""
-        if not self._is_reading:
-            self._is_reading = True
+        if not self._is_read_scheduled:
+            self._is_read_scheduled = True
             self.clock.call_at(self.clock.now_ns, self._read)
 
     def _read(self) -> None:
         """Hand over one line, then let the node's tasks run before the next."""
-        self._is_reading = False
+        self._is_read_scheduled = False
         if self.inbox and not self.is_paused and not self.has_exited and self._program is not None:
             self._program.receive(self.inbox.popleft())
             self._read_soon()
@@ -198,7 +214,7 @@ class _PausableTimeout(Scheduled):
         self._scope = trio.CancelScope()
 
     def __enter__(self) -> trio.CancelScope:
-        self._host.clock.put(self._time_ns, self)
+        self._host.clock.schedule(self._time_ns, self)
         return self._scope.__enter__()
 
     def __exit__(self, *failure: Any) -> bool:
@@ -207,7 +223,7 @@ class _PausableTimeout(Scheduled):
 
     def run(self) -> None:
         if self._host.is_paused:
-            self._host.held.append(self)
+            self._host.deferred_timers.append(self)
         else:
             self._scope.cancel()
 
@@ -223,7 +239,7 @@ class _PausableWakeup(Wakeup):
 
     def run(self) -> None:
         if self._host.is_paused:
-            self._host.held.append(self)
+            self._host.deferred_timers.append(self)
         else:
             super().run()
 
@@ -234,7 +250,7 @@ class _TimedDisk:
     def __init__(self, host: SimulatedHost, disk: MemoryDisk) -> None:
         self._host = host
         self._disk = disk
-        self._finish: Scheduled | None = None
+        self._commit_timer: Scheduled | None = None
 
     def load(self, lost: int) -> dict[str, bytes]:
         return self._disk.load(lost)
@@ -242,12 +258,12 @@ class _TimedDisk:
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
         """Make the writes durable after `seconds`. The disk keeps working while the node is paused."""
         self._host.raise_if_exited()
-        self._disk.begin(writes)
+        self._disk.begin_sync(writes)
         done_ns = self._host.clock.now_ns + to_ns(seconds)
-        self._finish = self._host.clock.call_at(done_ns, self._disk.finish)
-        await self._host.wait(done_ns)
+        self._commit_timer = self._host.clock.call_at(done_ns, self._disk.finish_sync)
+        await self._host.sleep_until(done_ns)
 
     def crash(self) -> None:
-        if self._finish is not None:
-            self._finish.cancel()
+        if self._commit_timer is not None:
+            self._commit_timer.cancel()
         self._disk.crash()

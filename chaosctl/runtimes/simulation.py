@@ -1,7 +1,11 @@
 """The deterministic runtime: all nodes are tasks of one `trio.run`, with a virtual clock and disks in memory.
 
-A run is a pure function of the experiment, the seed and the code. The nodes' output passes through a queue, so
-`on_line` is never called from inside `deliver`, `kill` or a node's `send`.
+A run is a pure function of the experiment, the seed and the code. Time passes only from one *event* to the next: an
+event is a callback on the clock, such as the arrival of a message. Each start of a node, called an *incarnation*, runs
+on a new `SimulatedHost`.
+
+The nodes' output passes through a queue, so `on_line` is never called from inside `deliver`, `kill` or a node's `send`.
+Real processes behave in the same way, so the runner needs no special case.
 """
 
 from collections import deque
@@ -14,15 +18,17 @@ import trio
 from outcome import Error, capture
 
 from chaosctl.errors import RunError
-from chaosctl.node.seeds import LazyRandom, stream
-from chaosctl.runtimes.delays import Delay
+from chaosctl.node.seeds import LazyRandom, random_stream
+from chaosctl.runtimes.delays import MachineDelay, Stall
 from chaosctl.runtimes.fixed_order import run_in_fixed_order
-from chaosctl.runtimes.guard import guarded, inside_node, watched
+from chaosctl.runtimes.guard import current_node, forbid_nondeterminism
 from chaosctl.runtimes.memory_disk import MemoryDisk
-from chaosctl.runtimes.runtime import KILLED, Launch, OutputProblem
+from chaosctl.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
 from chaosctl.runtimes.simulated_node import Machine, Program, SimulatedHost
 from chaosctl.runtimes.stderr_log import StderrExcerpt, excerpt_of
-from chaosctl.runtimes.virtual_clock import SECOND_NS, VirtualClock
+from chaosctl.runtimes.virtual_clock import VirtualClock
+from chaosctl.runtimes.watchdog import stop_busy_loops
+from chaosctl.units import NS_PER_S
 
 T = TypeVar("T")
 
@@ -33,25 +39,26 @@ ProgramFactory = Callable[[Launch, SimulatedHost], Program]
 def run_simulated(
     seed: int,
     main: Callable[["Simulation"], Awaitable[T]],
-    start: ProgramFactory | None = None,
-    events_per_s: int = SECOND_NS,
+    create_program: ProgramFactory | None = None,
+    events_per_s: int = NS_PER_S,
     is_interrupted: Callable[[], bool] = lambda: False,
 ) -> T:
     """Call `main` with a new Simulation and return its result.
 
-    `start` creates the program whenever `main` starts a node. `events_per_s` limits the average number of events per
-    simulated second. `is_interrupted` returns True once the user has interrupted the run; see `guard.watched`.
+    `create_program` is called whenever `main` starts a node. `events_per_s` limits the average number of events per
+    simulated second, by default to one per nanosecond. `is_interrupted` returns True once the user has interrupted the
+    run; see `watchdog.py`.
 
     After a deadlock, a busy loop or a flood of events, this cancels `main` and raises LimitReached.
     """
     clock = VirtualClock(LazyRandom(seed, "instants"), events_per_s)
-    results: list[T] = []
+    results: list[T] = []  # Stays empty if the clock cancels `main`.
 
     async def run_main() -> None:
         try:
             with clock.scope:
                 async with trio.open_nursery() as nursery:
-                    simulation = Simulation(seed, clock, nursery, start or _no_program)
+                    simulation = Simulation(seed, clock, nursery, create_program or _no_program)
                     try:
                         results.append(await main(simulation))
                     finally:
@@ -59,17 +66,18 @@ def run_simulated(
         finally:
             clock.is_over = True
 
-    scheduler_seed = stream(seed, "scheduler").getrandbits(64)
-    with guarded(), watched(clock, is_interrupted):
+    scheduler_seed = random_stream(seed, "scheduler").getrandbits(64)
+    with forbid_nondeterminism(), stop_busy_loops(clock, is_interrupted):
         outcome = capture(run_in_fixed_order, run_main, clock, scheduler_seed)
 
-    # The clock's failure is the cause of any error that cancelling the tasks produced. Only Ctrl-C comes before it.
+    # When the clock ends a run, it cancels all tasks, and they may raise errors of their own. Those are only
+    # consequences, so we prefer the clock's failure to them. Ctrl-C takes precedence over both.
     if isinstance(outcome, Error) and isinstance(outcome.error, KeyboardInterrupt):
         raise outcome.error
     if clock.failure is not None:
         raise clock.failure
     if isinstance(outcome, Error):
-        raise _innermost(outcome.error)
+        raise _unwrap_groups(outcome.error)
     return results[0]
 
 
@@ -79,7 +87,7 @@ class Simulation:
     name = "simulation"
     slowdown = 1.0
 
-    def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, start: ProgramFactory) -> None:
+    def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, create_program: ProgramFactory) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
@@ -88,7 +96,7 @@ class Simulation:
         self._seed = seed
         self._clock = clock
         self._nursery = nursery
-        self._start = start
+        self._create_program = create_program
         self._machines: dict[str, Machine] = {}
         self._hosts: dict[str, SimulatedHost] = {}
         self._lines: deque[tuple[str, bytes]] = deque()
@@ -113,12 +121,12 @@ class Simulation:
 
         # The node's tasks inherit this context, from which the guard knows whose code is running.
         context = copy_context()
-        context.run(inside_node.set, launch.node)
-        create_program = partial(self._start, launch)
+        context.run(current_node.set, launch.node)
+        create_program = partial(self._create_program, launch)
         context.run(partial(self._nursery.start_soon, host.run_program, create_program))
 
     def kill(self, node: str) -> None:
-        self._hosts[node].end(KILLED)
+        self._hosts[node].end(KILLED_STATUS)
 
     def pause(self, node: str) -> None:
         self._hosts[node].pause()
@@ -129,17 +137,17 @@ class Simulation:
     def deliver(self, node: str, line: bytes) -> bool:
         return self._hosts[node].deliver(line)
 
-    def take_delay(self) -> Delay:
+    def take_delay(self) -> MachineDelay:
         """Return no delay: simulated time stands still while the machine is busy."""
-        return Delay()
+        return MachineDelay()
 
-    def peek_delays(self) -> tuple[tuple[int, int], ...]:
+    def peek_stalls(self) -> tuple[Stall, ...]:
         return ()
 
-    def kept_waiting_ns(self, node: str) -> int:  # noqa: ARG002
+    def kept_waiting_ns(self, node: str) -> int:  # noqa: ARG002 - no simulated node waits for a CPU.
         return 0
 
-    def inbox_left(self, node: str) -> int:
+    def unread_line_count(self, node: str) -> int:
         return len(self._hosts[node].inbox)
 
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
@@ -164,7 +172,7 @@ class Simulation:
 
     def _queue_line(self, node: str, line: bytes) -> None:
         self._lines.append((node, line))
-        if len(self._lines) == 1:
+        if len(self._lines) == 1:  # Otherwise a call is already scheduled, and will report this line too.
             self._clock.call_at(self._clock.now_ns, self._report_lines)
 
     def _report_lines(self) -> None:
@@ -185,7 +193,7 @@ def _ignore(*_args: object) -> None:
     """Default for callbacks that are not set."""
 
 
-def _innermost(error: BaseException) -> BaseException:
+def _unwrap_groups(error: BaseException) -> BaseException:
     """Unwrap exception groups that contain a single exception."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]

@@ -1,7 +1,10 @@
 """The disk of a node process: one SQLite file, with one transaction per sync.
 
-Writes reach SQLite only when the node syncs, so SIGKILL loses exactly what a power cut would. The `undo` table holds
-the values that the latest syncs replaced. The `lose-tail` fault uses it to imitate a disk that loses confirmed writes.
+A node keeps its writes in memory until it *syncs* them. Only then do they reach SQLite, so SIGKILL loses exactly what
+a power cut would.
+
+Syncs are numbered from 1. The `undo` table holds the values that the latest syncs replaced, with NULL for a key that
+was new. The `lose-tail` fault uses it to imitate a disk that loses confirmed writes.
 """
 
 import errno
@@ -28,7 +31,7 @@ class SqliteDisk:
         self._slowdown = slowdown
         self._path = directory / "store.sqlite"
         self._db = _open(self._path) if self._path.exists() else None
-        self._sync_number = _last_sync(self._db) if self._db else 0
+        self._sync_number = _last_sync_number(self._db) if self._db else 0
 
     def load(self, lost: int) -> dict[str, bytes]:
         """Permanently undo the last `lost` syncs, and return the contents sorted by key."""
@@ -37,30 +40,34 @@ class SqliteDisk:
         with self._db:
             self._db.execute("BEGIN IMMEDIATE")
             for _ in range(min(lost, MAX_LOST_SYNCS)):
-                self._undo_last(self._db)
+                self._undo_last_sync(self._db)
         return dict(self._db.execute("SELECT key, value FROM store ORDER BY key"))
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
-        """Wait for `seconds` of run time, then commit in a thread. Raises OSError if SQLite fails."""
+        """Wait for `seconds`, the latency of the imitated disk, then commit in a thread. Raises OSError on failure."""
         await trio.sleep(seconds * self._slowdown)
         await trio.to_thread.run_sync(self._commit, writes)
 
     def _commit(self, writes: Mapping[str, bytes | None]) -> None:
-        undo = "INSERT INTO undo VALUES (?1, ?2, (SELECT value FROM store WHERE key = ?2))"
+        save_old_value = "INSERT INTO undo VALUES (?1, ?2, (SELECT value FROM store WHERE key = ?2))"
         try:
-            db = self._db = self._db or _open(self._path)
-            if not self._sync_number:  # SQLite discards the WAL of an empty database file, so sync that file first.
+            if self._db is None:
+                self._db = _open(self._path)
+            db = self._db
+            if self._sync_number == 0:
+                # `_open` did not sync the new database file, so a power cut could leave it empty. SQLite would then
+                # discard the write-ahead log, and this commit with it. A checkpoint syncs the file.
                 db.execute("PRAGMA wal_checkpoint")
             self._sync_number += 1
             with db:
                 db.execute("BEGIN IMMEDIATE")
-                db.executemany(undo, [(self._sync_number, key) for key in writes])
+                db.executemany(save_old_value, [(self._sync_number, key) for key in writes])
                 _apply(db, writes)
                 db.execute("DELETE FROM undo WHERE sync <= ?", (self._sync_number - MAX_LOST_SYNCS,))
         except sqlite3.Error as failure:
             raise OSError(errno.EIO, str(failure)) from failure
 
-    def _undo_last(self, db: sqlite3.Connection) -> None:
+    def _undo_last_sync(self, db: sqlite3.Connection) -> None:
         replaced = db.execute("SELECT key, value FROM undo WHERE sync = ?", (self._sync_number,)).fetchall()
         if replaced:
             _apply(db, dict(replaced))
@@ -81,7 +88,7 @@ def _open(path: Path) -> sqlite3.Connection:
     return db
 
 
-def _last_sync(db: sqlite3.Connection) -> int:
+def _last_sync_number(db: sqlite3.Connection) -> int:
     (number,) = db.execute("SELECT coalesce(max(sync), 0) FROM undo").fetchone()
     return int(number)
 

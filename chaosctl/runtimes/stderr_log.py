@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.errors import ADAPTER_EXIT, NODE_EXIT, REFUSED, SERVICE_EXIT
+from chaosctl.errors import ADAPTER_EXIT_PREFIX, NODE_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
 
 EDGE_BYTES = 4096
 """How much is read from the start and from the end of a log."""
@@ -53,8 +53,13 @@ def _shorten(line: str) -> str:
 
 
 def _likely_cause(lines: list[str]) -> str:
-    node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT)] or lines
-    if node_lines[-1].startswith((NODE_EXIT, ADAPTER_EXIT, REFUSED)):
+    """Return the last line if chaosctl wrote it, or else the last line that looks like an error.
+
+    When a real service exits, the adapter that started it adds a line that only says so. We skip such lines, because
+    the cause is in the service's own output before them.
+    """
+    node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT_PREFIX)] or lines
+    if node_lines[-1].startswith((NODE_EXIT_PREFIX, ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX)):
         return node_lines[-1]
     for line in reversed(node_lines):
         is_stack_frame = line[0].isspace()

@@ -1,7 +1,7 @@
 """The runner's handle on the supervisor, a helper process that starts nodes and kills them when the runner exits.
 
-The runner cannot fork nodes itself, because forking is unsafe once trio or threads are running. The supervisor's own
-code is in `_supervising.py`. The two talk over a Unix socket, one JSON object per line:
+The runner, the main process of a run, cannot fork nodes itself: forking is unsafe once trio or threads are running. The
+supervisor's own code is in `_supervising.py`. The two talk over a Unix socket, one JSON object per line:
 
     runner       Start                       Forget
     supervisor          Started ... Exited
@@ -15,7 +15,6 @@ import shutil
 import socket
 import subprocess
 import sys
-import threading
 from collections.abc import Collection
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -28,7 +27,7 @@ from chaosctl.linux.power_cut import remove_disk
 from chaosctl.linux.shared_memory import remove_shared_memory
 from chaosctl.node.host import Settings
 
-PROGRAM = "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runtimes._supervising import main; main()"
+SUPERVISOR_PROGRAM = "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runtimes._supervising import main; main()"
 """Uses the runner's import path. `python -m` would search the user's folder first, which may contain a `random.py`."""
 
 EXIT_TIMEOUT_S = 10.0
@@ -38,25 +37,26 @@ EXIT_TIMEOUT_S = 10.0
 class Supervisor:
     """Starts the supervisor process. Leaving the `with` block waits until all nodes and their children are gone.
 
-    Create it in the main thread, before `trio.run`: Linux sends the parent-death signal as soon as the creating thread
-    ends. If `run` is given, the supervisor calls `remove_data(run, nodes)` before it exits.
+    Create it in the thread that then calls `trio.run`, never in one of trio's worker threads: Linux sends the
+    parent-death signal as soon as the creating thread ends.
+
+    If `run` is given, the supervisor calls `remove_data(run, nodes)` before it exits.
     """
 
     def __init__(self, run: Path | None = None, nodes: Collection[str] = ()) -> None:
-        assert threading.current_thread() is threading.main_thread(), "a thread's end would end the supervisor"
         self.socket, child_socket = socket.socketpair()
-        data = [str(run.absolute()) if run else "", ",".join(nodes)]
-        arguments = [str(child_socket.fileno()), str(os.getpid()), *data, *sys.path]
+        run_folder = str(run.absolute()) if run else ""
+        arguments = [str(child_socket.fileno()), str(os.getpid()), run_folder, ",".join(nodes), *sys.path]
         with child_socket, ExitStack() as after_failure:
             after_failure.callback(self.socket.close)
             self.process = subprocess.Popen(
-                [sys.executable, "-P", "-c", PROGRAM, *arguments],
+                [sys.executable, "-P", "-c", SUPERVISOR_PROGRAM, *arguments],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=[child_socket.fileno()],
                 start_new_session=True,  # A terminal's Ctrl-C is for the runner, which then cleans up.
             )
-            after_failure.pop_all()
+            after_failure.pop_all()  # The process has started, so our end of the socket stays open.
 
     def __enter__(self) -> "Supervisor":
         return self
@@ -78,13 +78,18 @@ def remove_data(run: Path, nodes: Collection[str]) -> None:
     `nodes` names the nodes that are servers themselves, such as etcd, which reserves 120 MB per node. Both the runner
     and the supervisor call this, because either of them may be killed.
     """
-    for folder in (*run.glob("servers/*/data"), *(run / "nodes" / node / "data" for node in nodes)):
+    folders = list(run.glob("servers/*/data"))
+    folders += [run / "nodes" / node / "data" for node in nodes]
+    for folder in folders:
         remove_shared_memory(folder)
         if folder.is_mount():
             with suppress(PermissionError):  # The disks of other users end with the process that serves them.
-                small_disk.remove(folder)
+                small_disk.unmount(folder)
         shutil.rmtree(folder, ignore_errors=True)
         remove_disk(folder)
+
+
+# The protocol: the runner sends orders, and the supervisor sends reports.
 
 
 class Start(msgspec.Struct, frozen=True, tag="start"):
@@ -92,6 +97,7 @@ class Start(msgspec.Struct, frozen=True, tag="start"):
 
     node: str
     incarnation: int
+    """How often the node was started before."""
     command: tuple[str, ...] | None
     settings: Settings
 

@@ -18,6 +18,7 @@ import trio
 from chaosctl.node.host import run_time_ns
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.delays import DelayMonitor
+from chaosctl.units import NS_PER_S
 
 
 class Timers:
@@ -28,7 +29,8 @@ class Timers:
         self._slowdown = slowdown
         self.delays = DelayMonitor(slowdown, self.now_ns)
         self._heap: list[_HeapEntry] = []
-        self._number = itertools.count()
+        self._sequence_numbers = itertools.count()
+        # Set while `run` sleeps. `call_at` moves its deadline to wake `run` earlier.
         self._sleep_scope: trio.CancelScope | None = None
 
     def now_ns(self) -> int:
@@ -37,7 +39,7 @@ class Timers:
     def call_at(self, time_ns: int, action: Callable[[], object]) -> ScheduledAction:
         """Schedule an action for `run` to call. Simultaneous actions run in the order of the calls."""
         scheduled = ScheduledAction(action)
-        heapq.heappush(self._heap, _HeapEntry(time_ns, next(self._number), scheduled))
+        heapq.heappush(self._heap, _HeapEntry(time_ns, next(self._sequence_numbers), scheduled))
         is_earliest = self._heap[0].scheduled is scheduled
         if is_earliest and self._sleep_scope is not None:
             self._sleep_scope.deadline = self._next_deadline()
@@ -46,8 +48,8 @@ class Timers:
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `time_ns`. This is a checkpoint even if that time has passed."""
         await trio.lowlevel.checkpoint()
-        while (left_ns := time_ns - self.now_ns()) > 0:  # noqa: ASYNC110 - trio's float may wake us a bit early.
-            await trio.sleep(left_ns / 1e9 * self._slowdown)
+        while (remaining_ns := time_ns - self.now_ns()) > 0:  # noqa: ASYNC110 - trio may wake us a bit early.
+            await trio.sleep(remaining_ns / NS_PER_S * self._slowdown)
 
     async def run(self) -> None:
         """Call the actions as they become due, until cancelled."""
@@ -61,7 +63,10 @@ class Timers:
         """Call the actions that are due now. Those that become due meanwhile wait, so that I/O is not starved."""
         now_ns = self.now_ns()
         if self._heap:
+            # We meant to wake when the earliest action was due. Any time since then is a delay of our own process.
             self.delays.record_delay(RUNNER, now_ns - self._heap[0].due_ns)
+
+        # An action may schedule another one that is already due. The bound keeps such a chain from running for ever.
         for _ in range(len(self._heap)):
             if not self._heap or self._heap[0].due_ns > now_ns:
                 return
@@ -73,8 +78,8 @@ class Timers:
     def _next_deadline(self) -> float:
         if not self._heap:
             return math.inf
-        left_ns = self._heap[0].due_ns - self.now_ns()
-        return trio.current_time() + left_ns / 1e9 * self._slowdown
+        remaining_ns = self._heap[0].due_ns - self.now_ns()
+        return trio.current_time() + remaining_ns / NS_PER_S * self._slowdown
 
 
 class ScheduledAction:

@@ -1,5 +1,5 @@
 """Commands that run an experiment many times: sweep, explore, compare, shrink, replay and baselines.
 
-Each run is a small job, such as a `Trial`, that a `Pool` sends to a worker process. This package prints nothing. It
+Each run is a small job, such as a `SeedJob`, that a `Pool` sends to a worker process. This package prints nothing. It
 returns documents, which `chaosctl.reports` renders.
 """

@@ -1,7 +1,13 @@
 """Run variants of an experiment with the same seeds, and collect their verdicts and metrics in columns.
 
-Simulations use all cores. On real processes the variants take turns (A B A B) with the same slowdown, so a busy machine
-affects them all alike. `variants.py` defines the columns, and `compare_document.py` summarises the results.
+A variant is another experiment, or the same one with some keys changed: `variants.py` derives them from the command
+line. `compare` fills one column per variant, and `compare_document.py` summarises the columns.
+
+Simulations run on all cores, with `simulate_job`. Runs on real processes come from `on_processes`. There the variants
+take turns (A B A B), so a busy machine affects them all alike. They also share one *slowdown*: with a slowdown of 4,
+one second of the nodes' time takes four real seconds, so the machine's own delays matter less.
+
+Afterwards, `keep_examples` provides one recorded run of each column for the report.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -13,67 +19,79 @@ from pathlib import Path
 from chaosctl.errors import ExitCode, RunError, require_linux
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.folder import create, safe_name
-from chaosctl.history.measurements import Measured
+from chaosctl.history.folder import create_run_folder, safe_name
+from chaosctl.history.measurements import MeasuredMetric
 from chaosctl.history.search_documents import LabelPart, label_text
-from chaosctl.metrics.demand import Window, availability_windows
-from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
+from chaosctl.metrics.availability_windows import Window, availability_windows
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
-from chaosctl.search.pool import Died
-from chaosctl.search.sweep import Search, Sweep, keep_worst
-from chaosctl.search.trial import BROKEN, Result, Trial, flat, plan_of
+from chaosctl.search.pool import JobFailure
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
+from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
 from chaosctl.verdict.machine import is_disturbed, slowdown_needed
 
-WINDOWS = 80
-"""Points in a variant's availability over time."""
+AVAILABILITY_WINDOWS = 80
+"""How many equal periods a run is divided into, for the chart of its availability over time."""
 
 
 @dataclass(frozen=True)
-class Job:
-    """One seed of one column. `text` is the experiment as TOML."""
+class ColumnJob:
+    """One seed of one column."""
 
     column: int
-    text: str
+    """An index into `Comparison.columns`."""
+    experiment_toml: str
     seed: int
 
+    def plan(self) -> Plan:
+        return plan_of(SeedJob(self.experiment_toml, self.seed))
 
-class Outcome(Result, kw_only=True):
-    """The result of one job.
 
-    `checked` names the checks and thresholds that passed or failed. `at_least` names the metrics that the end of the
-    run cut short. `windows` is the availability over time. `is_disturbed`: a busy machine changed the metrics.
-    """
+class ColumnResult(SeedResult, kw_only=True):
+    """The result of one job, with what only a comparison needs."""
 
     checked: tuple[str, ...] = ()
-    at_least: tuple[str, ...] = ()
+    """The checks and thresholds that passed or failed, and so were not unknown."""
+    lower_bounds: tuple[str, ...] = ()
+    """The metrics whose true value may be higher, such as the time of a recovery that the run did not see end."""
     windows: tuple[Window, ...] = ()
+    """The availability over time."""
     is_disturbed: bool = False
+    """Whether a busy machine changed the metrics."""
 
 
-Outcomes = Generator[tuple[Job, Outcome | Died]]
+FinishedJobs = Generator[tuple[ColumnJob, ColumnResult | JobFailure]]
+
+RunJobs = Callable[[Iterable[ColumnJob]], FinishedJobs]
+"""Runs jobs, in simulation or on processes, and yields each with its result."""
 
 
 class Column:
-    """One variant of a comparison, with its outcomes and worker failures by seed."""
+    """One variant of a comparison, with its results and worker crashes by seed."""
 
     def __init__(self, label: tuple[LabelPart, ...], overrides: tuple[str, ...], experiment: Experiment) -> None:
         self.label = label
         self.overrides = overrides
+        """What this variant changes in the experiment, written as for `--set`."""
         self.experiment = experiment
-        self.outcomes: dict[int, Outcome] = {}
-        self.died: dict[int, str] = {}
+        self.results: dict[int, ColumnResult] = {}
+        self.job_failures: dict[int, str] = {}
 
     @property
     def expected_failure(self) -> tuple[str, str | None] | None:
         """The experiment's name and broken variant if this column must fail, otherwise None."""
-        expected = self.experiment.expect.verdict
-        return (self.experiment.name, self.experiment.system.broken) if expected == "fail" else None
+        if self.experiment.expect.verdict != "fail":
+            return None
+        return self.experiment.name, self.experiment.system.broken
 
     @property
     def sweep(self) -> Sweep:
         """The results as a sweep, which groups the failures and decides the exit code."""
-        results: list[Result] = [self.outcomes[seed] for seed in sorted(self.outcomes)]
-        return Sweep(self.experiment, Search(count=len(results)), results, self.died)
+        results: list[SeedResult] = [self.results[seed] for seed in sorted(self.results)]
+        return Sweep(self.experiment, SweepOptions(count=len(results)), results, self.job_failures)
 
 
 @dataclass
@@ -87,15 +105,17 @@ class Comparison:
     slowdown: float = 1.0
 
     @property
-    def done(self) -> int:
-        """How many runs have ended."""
-        return sum(len(column.outcomes) + len(column.died) for column in self.columns)
+    def finished_count(self) -> int:
+        """How many runs have ended, in all columns."""
+        return sum(len(column.results) + len(column.job_failures) for column in self.columns)
 
     @property
     def exit_code(self) -> ExitCode:
         """The worst exit code of the columns.
 
-        Once a column reproduces an expected failure, other columns of that experiment may pass: they show the remedy.
+        There is one exception. Suppose that an experiment expects to fail, and we vary a timeout. One column fails as
+        expected, and the column with the longer timeout passes. On its own, that pass would count as a regression.
+        Here it shows the remedy, so we ignore it as long as another column reproduces the same failure.
         """
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
@@ -111,75 +131,75 @@ class Comparison:
         return ExitCode.worst(codes)
 
 
-def compare(
-    comparison: Comparison, run: Callable[[Iterable[Job]], Outcomes], progress: Callable[[Comparison], None]
-) -> None:
+def compare(comparison: Comparison, run: RunJobs, progress: Callable[[Comparison], None]) -> None:
     """Run all jobs and fill the columns. Ctrl-C stops the comparison and keeps the results so far."""
     try:
-        with closing(run(_jobs(comparison))) as outcomes:
-            for job, outcome in outcomes:
+        with closing(run(_jobs(comparison))) as finished_jobs:
+            for job, result in finished_jobs:
                 column = comparison.columns[job.column]
-                if isinstance(outcome, Died):
-                    column.died[job.seed] = outcome.how
+                if isinstance(result, JobFailure):
+                    column.job_failures[job.seed] = result.reason
                 else:
-                    column.outcomes[job.seed] = outcome
+                    column.results[job.seed] = result
                 progress(comparison)
     except KeyboardInterrupt:
         comparison.is_interrupted = True
 
 
-def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job]], Outcomes]:
+def on_processes(comparison: Comparison, folder: Path) -> RunJobs:
     """Return a function that runs jobs on real processes, one at a time, and keeps the runs below `folder`.
 
-    A slowdown shrinks the machine's share of each latency, so all runs get the same one: the largest that any variant
-    needs. If the machine becomes too busy for it, the whole comparison starts again, once.
+    Every measured latency includes some time that the machine needed, and a larger slowdown makes that part smaller.
+    Latencies are therefore comparable only at the same slowdown. All runs get the largest one that any variant needs.
+
+    A busy machine may leave a run without a verdict. Then the whole comparison starts again with a larger slowdown.
+    This happens at most once.
     """
     require_linux()
-    plans = [plan_of(Trial(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
+    plans = [plan_of(SeedJob(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
     can_run_slower = all(plan.can_run_slower for plan in plans)
     if can_run_slower:
-        comparison.slowdown = max(
-            choose_slowdown(plan.shortest_delay[0], plan.latency, len(plan.nodes)) for plan in plans
-        )
+        comparison.slowdown = max(map(_slowdown_for_plan, plans))
 
-    def run(jobs: Iterable[Job], *, may_restart: bool = can_run_slower) -> Outcomes:
+    def run(jobs: Iterable[ColumnJob], *, may_restart: bool = can_run_slower) -> FinishedJobs:
         jobs = list(jobs)  # A restart needs them again.
         for job in jobs:
             results = _column_folder(comparison, job.column, folder)
             try:
-                result = run_on_processes(plan_of(Trial(job.text, job.seed)), results, slowdown=comparison.slowdown)
+                result = run_on_processes(job.plan(), results, slowdown=comparison.slowdown)
             except RunError as error:
-                yield job, _run_error(job, error)
+                yield job, _error_result(job, error)
                 continue
             if result.interrupted:
                 raise KeyboardInterrupt
 
+            # A restart would discard a bug, proven or only suspected, that may not show a second time.
             if result.verdict.verdict == "fail" or result.verdict.has_suspected_check:
-                may_restart = False  # A restart would discard a finding that may not happen again.
-            needed = _slowdown_for_verdict(result)
-            if may_restart and needed > comparison.slowdown:
-                comparison.slowdown = needed
+                may_restart = False
+            needed_slowdown = _slowdown_for_verdict(result)
+            if may_restart and needed_slowdown > comparison.slowdown:
+                comparison.slowdown = needed_slowdown
                 for column in comparison.columns:
-                    column.outcomes.clear()
+                    column.results.clear()
                 yield from run(jobs, may_restart=False)
                 return
-            yield job, _outcome(job, result)
+            yield job, _column_result(job, result)
 
     return run
 
 
-def run_job(job: Job) -> Outcome:
-    """Simulate one job. A run error gives the verdict BROKEN."""
+def simulate_job(job: ColumnJob) -> ColumnResult:
+    """Simulate one job. A run error gives RUN_ERROR_VERDICT."""
     try:
-        return _outcome(job, simulate_to_verdict(plan_of(Trial(job.text, job.seed)), None))
+        return _column_result(job, simulate_to_verdict(job.plan(), None))
     except RunError as error:
-        return _run_error(job, error)
+        return _error_result(job, error)
 
 
 def new_folder(comparison: Comparison, results: Path) -> Path:
     """Create the comparison's folder below `results`, or raise RunError."""
     started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    return create(results, "compare", comparison.seeds.start, started)
+    return create_run_folder(results, "compare", comparison.seeds.start, started)
 
 
 def keep_examples(comparison: Comparison, folder: Path) -> dict[int, Path]:
@@ -192,24 +212,34 @@ def keep_examples(comparison: Comparison, folder: Path) -> dict[int, Path]:
 
 
 def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
-    return folder / f"{number + 1}-{safe_name(label_text(comparison.columns[number].label, '-'))}"
+    """Return where the runs of a column go, such as FOLDER/2-nodes-5."""
+    label = label_text(comparison.columns[number].label, separator="-")
+    return folder / f"{number + 1}-{safe_name(label)}"
+
+
+def _slowdown_for_plan(plan: Plan) -> float:
+    """Return the slowdown that a plan would get if it ran alone."""
+    return choose_slowdown(plan.shortest_delay.seconds, plan.latency, len(plan.nodes))
 
 
 def _slowdown_for_verdict(result: RunResult) -> float:
     """Return the slowdown that an unknown run needs to get a verdict, or 0 for any other run."""
-    return min(MAX_AUTO_SLOWDOWN, slowdown_needed(result.recording)) if result.exit_code == ExitCode.UNKNOWN else 0
+    if result.exit_code != ExitCode.UNKNOWN:
+        return 0
+    return min(MAX_AUTO_SLOWDOWN, slowdown_needed(result.recording))
 
 
-def _jobs(comparison: Comparison) -> Iterator[Job]:
+def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
+    """Yield the jobs seed by seed, so that the columns take turns."""
     texts = [dump(column.experiment) for column in comparison.columns]
     for seed in comparison.seeds:
         for number, text in enumerate(texts):
-            yield Job(number, text, seed)
+            yield ColumnJob(number, text, seed)
 
 
-def _outcome(job: Job, result: RunResult) -> Outcome:
+def _column_result(job: ColumnJob, result: RunResult) -> ColumnResult:
     verdict, metrics = result.verdict, result.metrics
-    return Outcome(
+    return ColumnResult(
         seed=job.seed,
         verdict=verdict.verdict,
         as_expected=verdict.as_expected,
@@ -220,18 +250,18 @@ def _outcome(job: Job, result: RunResult) -> Outcome:
             *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
             *(threshold.metric for threshold in verdict.thresholds if threshold.valid != "unknown"),
         ),
-        metrics=flat(metrics),
-        at_least=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
+        metrics=flatten_metrics(metrics),
+        lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
         is_disturbed=is_disturbed(result.recording),
-        windows=tuple(availability_windows(result.recording, WINDOWS)),
-        run=str(result.folder or ""),
+        windows=tuple(availability_windows(result.recording, AVAILABILITY_WINDOWS)),
+        folder=str(result.folder or ""),
     )
 
 
-def _is_lower_bound(measured: Measured) -> bool:
+def _is_lower_bound(measured: MeasuredMetric) -> bool:
     """Return whether the run ended before the event that this metric waits for."""
     return any(value.is_lower_bound for value in measured.values)
 
 
-def _run_error(job: Job, error: RunError) -> Outcome:
-    return Outcome(seed=job.seed, verdict=BROKEN, as_expected=False, why=str(error))
+def _error_result(job: ColumnJob, error: RunError) -> ColumnResult:
+    return ColumnResult(seed=job.seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error))

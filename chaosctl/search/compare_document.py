@@ -1,10 +1,12 @@
 """Summarise a comparison as a JSON document, and decide whether a new program is worse than the old one.
 
+A comparison runs several variants of an experiment with the same seeds, and has one *column* for each variant.
 The document has each column's verdicts and each metric's median over the seeds. A value is marked better or worse than
 the first column's if the difference is significant in a two-sided test.
 
-For `compare --command`, only failed checks, missed thresholds and availability decide the exit code. Among dozens of
-other metrics, some always differ by chance.
+With `compare --command`, the first column is the old version of a user's program, and the others are new versions.
+Only failed checks, missed thresholds and availability then decide the exit code. Among dozens of other metrics, some
+always differ by chance.
 """
 
 from collections import defaultdict
@@ -22,65 +24,70 @@ from chaosctl.history.search_documents import (
     CompareDocument,
     label_text,
 )
-from chaosctl.metrics import load, position
-from chaosctl.search.compare import WINDOWS, Column, Comparison, Outcome
+from chaosctl.metrics import load, position_in_reports
+from chaosctl.search.compare import AVAILABILITY_WINDOWS, Column, ColumnResult, Comparison
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
+from chaosctl.units import NS_PER_S
 
-SCHEMA = 1
-
-DECIDING_METRIC: tuple[str, str, list[str]] = ("availability", "all", [])
-"""Name, phase and slice of the only metric that can fail `compare --command`."""
+SCHEMA_VERSION = 1
 
 
 def as_document(comparison: Comparison) -> CompareDocument:
     """Return the document that `compare --json` prints."""
     return {
-        "schema": SCHEMA,
+        "schema": SCHEMA_VERSION,
         "runtime": comparison.runtime,
         "slowdown": comparison.slowdown,
         "first_seed": comparison.seeds.start,
         "seeds": len(comparison.seeds),
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
-        "columns": [_column(column) for column in comparison.columns],
-        "metrics": _measurements(comparison.columns),
+        "columns": [_summarize_column(column) for column in comparison.columns],
+        "metrics": _compare_metrics(comparison.columns),
     }
 
 
-def what_got_worse(document: CompareDocument) -> list[str]:
+def describe_regressions(document: CompareDocument) -> list[str]:
     """Return a sentence for each regression of a later column against the first."""
-    old, *new = document["columns"]
+    old_column, *new_columns = document["columns"]
     regressions = []
-    for number, column in enumerate(new, start=1):
+    for number, column in enumerate(new_columns, start=1):
         name = label_text(column["label"])
-        for check, times in column["violated"].items():
-            if check not in old["violated"]:
-                regressions.append(f"{name}: {check} failed in {times} of {document['seeds']} seeds, and never before")
-        for measured in document["metrics"]:
-            value = measured["values"][number]
-            decides = (measured["metric"], measured["phase"], measured["slice"]) == DECIDING_METRIC
-            if decides and value and value.get("rating") == "worse":
+        for check, seed_count in column["violated"].items():
+            if check not in old_column["violated"]:
+                seeds = f"{seed_count} of {document['seeds']} seeds"
+                regressions.append(f"{name}: {check} failed in {seeds}, and never before")
+        for metric in document["metrics"]:
+            value = metric["values"][number]
+            if _is_overall_availability(metric) and value and value.get("rating") == "worse":
                 regressions.append(f"{name}: availability fell by {-value['difference']:.2%}")
     return regressions
 
 
-def exit_code(document: CompareDocument, worse: list[str]) -> ExitCode:
-    """Return the exit code of `compare --command`, given the regressions from `what_got_worse`."""
-    _old, *new = document["columns"]
+def exit_code(document: CompareDocument, regressions: list[str]) -> ExitCode:
+    """Return the exit code of `compare --command`, given the regressions from `describe_regressions`."""
+    _old, *new_columns = document["columns"]
     if document["is_interrupted"]:
         return ExitCode.INTERRUPTED
-    if any("broken" in column["verdicts"] or column["died"] for column in document["columns"]):
+    if any(RUN_ERROR_VERDICT in column["verdicts"] or column["died"] for column in document["columns"]):
         return ExitCode.RUN_ERROR
-    if worse:
+    if regressions:
         return ExitCode.REGRESSED
-    return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new) else ExitCode.PASSED
+    return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new_columns) else ExitCode.PASSED
 
 
-def _column(column: Column) -> ColumnSummary:
+def _is_overall_availability(metric: ComparedMetric) -> bool:
+    """Return whether this is the availability of the whole run, and not that of one phase, side or operation."""
+    return metric["metric"] == "availability" and metric["phase"] == ALL and not metric["slice"]
+
+
+def _summarize_column(column: Column) -> ColumnSummary:
     sweep = column.sweep
-    verdicts = {
-        verdict: results for verdict in ("pass", "fail", "unknown", "broken") if (results := sweep.having(verdict))
-    }
+    results_by_verdict = {}
+    for verdict in ("pass", "fail", "unknown", RUN_ERROR_VERDICT):
+        if results := sweep.with_verdict(verdict):
+            results_by_verdict[verdict] = results
     violated = dict.fromkeys(check for result in sweep.results for check in result.violated)
     return {
         "label": list(column.label),
@@ -89,32 +96,34 @@ def _column(column: Column) -> ColumnSummary:
         "expected": column.experiment.expect.verdict,
         "deadline": column.experiment.workload.timeout,
         "exit_code": int(sweep.exit_code),
-        "verdicts": {verdict: len(results) for verdict, results in verdicts.items()},
+        "verdicts": {verdict: len(results) for verdict, results in results_by_verdict.items()},
         "violated": {check: sum(check in result.violated for result in sweep.results) for check in violated},
-        "checked": sorted({check for outcome in column.outcomes.values() for check in outcome.checked}),
-        "disturbed": sum(outcome.is_disturbed for outcome in column.outcomes.values()),
-        "availability_over_time": _mean_availability(column.outcomes.values()),
-        "why": {verdict: {"seed": results[0].seed, "why": results[0].why} for verdict, results in verdicts.items()},
-        "died": {str(seed): how for seed, how in column.died.items()},
-        "runs": [outcome.run for outcome in column.outcomes.values() if outcome.run],
+        "checked": sorted({check for result in column.results.values() for check in result.checked}),
+        "disturbed": sum(result.is_disturbed for result in column.results.values()),
+        "availability_over_time": _mean_availability(column.results.values()),
+        "why": {
+            verdict: {"seed": results[0].seed, "why": results[0].why} for verdict, results in results_by_verdict.items()
+        },
+        "died": {str(seed): reason for seed, reason in column.job_failures.items()},
+        "runs": [result.folder for result in column.results.values() if result.folder],
     }
 
 
-def _measurements(columns: Sequence[Column]) -> list[ComparedMetric]:
-    outcomes = [column.outcomes for column in columns]
+def _compare_metrics(columns: Sequence[Column]) -> list[ComparedMetric]:
+    results = [column.results for column in columns]
     compared: dict[str, ComparedMetric] = {}
     for column in columns:
-        column.experiment.code.activate()  # It may have metrics of its own.
-        names = {name for outcome in column.outcomes.values() for name in outcome.metrics}
-        compared |= {name: _measurement(name, outcomes) for name in names - compared.keys()}
-    return [compared[name] for name in sorted(compared, key=_order)]
+        column.experiment.code.activate()  # Load the user's Python files, which may define further metrics.
+        names = {name for result in column.results.values() for name in result.metrics}
+        compared |= {name: _compare_metric(name, results) for name in names - compared.keys()}
+    return [compared[name] for name in sorted(compared, key=_display_order)]
 
 
-def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]:
+def _mean_availability(results: Iterable[ColumnResult]) -> list[tuple[float, float]]:
     """Return (time in s, mean of the seeds). A median would hide outages that come at another time with each seed."""
     # Runs may differ in length, so their windows are sorted into buckets that span the longest run.
-    windows = [window for outcome in outcomes for window in outcome.windows]
-    bucket_ns = max((window.end_ns for window in windows), default=1) / WINDOWS
+    windows = [window for result in results for window in result.windows]
+    bucket_ns = max((window.end_ns for window in windows), default=1) / AVAILABILITY_WINDOWS
     buckets: defaultdict[int, list[float]] = defaultdict(list)
     for window in windows:
         if window.share is not None:
@@ -123,28 +132,28 @@ def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]
 
     points = []
     for number, shares in sorted(buckets.items()):
-        middle_s = (number + 0.5) * bucket_ns / 1e9
+        middle_s = (number + 0.5) * bucket_ns / NS_PER_S
         points.append((round(middle_s, 6), round(fmean(shares), 6)))
     return points
 
 
-def _order(name: str) -> tuple[int, str, int, str]:
+def _display_order(name: str) -> tuple[int, str, int, str]:
     """Return a sort key: metrics as in the registry, then phases by time, then slices by name."""
     metric, phase, slices = MetricKey.parse(name)
-    return position(metric), metric, (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
+    return position_in_reports(metric), metric, (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
 
 
-def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> ComparedMetric:
-    """Summarise one key, such as "availability/faults", in each column. A column is its outcomes by seed."""
+def _compare_metric(name: str, columns: Sequence[Mapping[int, ColumnResult]]) -> ComparedMetric:
+    """Summarise one key, such as "availability/faults", in each column. A column is its results by seed."""
     metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
 
     first, *others = columns
     reference = _sample(name, first)
-    values = [_value(metric, reference, first)]
-    for outcomes in others:
-        sample = _sample(name, outcomes)
-        value = _value(metric, sample, outcomes)
+    values = [_summarize_sample(metric, reference, first)]
+    for results in others:
+        sample = _sample(name, results)
+        value = _summarize_sample(metric, sample, results)
         if value is not None and reference:
             value = {**value, **_difference(reference, sample, definition.better)}
         values.append(value)
@@ -159,16 +168,18 @@ def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> Compare
     }
 
 
-def _sample(name: str, outcomes: Mapping[int, Outcome]) -> Sample:
-    return {seed: outcome.metrics[name] for seed, outcome in outcomes.items() if name in outcome.metrics}
+def _sample(name: str, results: Mapping[int, ColumnResult]) -> Sample:
+    return {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
 
 
-def _value(metric: str, sample: Sample, outcomes: Mapping[int, Outcome]) -> ColumnValue | None:
+def _summarize_sample(metric: str, sample: Sample, results: Mapping[int, ColumnResult]) -> ColumnValue | None:
     """Summarise one column's sample of a metric. Return None if no seed has a value."""
     if not sample:
         return None
-    # A lower bound above the median cannot move it, however large its true value is.
-    lower_bounds = [value for seed, value in sample.items() if metric in outcomes[seed].at_least]
+    # Some values are only lower bounds: if the run ended before the system recovered, the true recovery time is longer.
+    # The median is then a lower bound too ("at_least"), unless all such values lie above it. The median of 1, 2 and
+    # "at least 9" is exactly 2. The median of 1, "at least 2" and 9 is at least 2.
+    lower_bounds = [value for seed, value in sample.items() if metric in results[seed].lower_bounds]
     return {
         "median": median(sample.values()),
         "min": min(sample.values()),
@@ -183,7 +194,9 @@ def _difference(reference: Sample, sample: Sample, better: str) -> ColumnDiffere
     difference = median(sample.values()) - median(reference.values())
     changes = [sample[seed] - reference[seed] for seed in sample if seed in reference]
     higher, lower = (sample, reference) if difference > 0 else (reference, sample)
+
     rating = ""
+    # The test is two-sided, so each direction gets half of ALPHA.
     if better and difference and is_significantly_higher(higher, lower, ALPHA / 2):
         direction = "higher" if difference > 0 else "lower"
         rating = "better" if direction == better else "worse"

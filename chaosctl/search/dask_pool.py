@@ -1,4 +1,6 @@
-"""Run jobs on a Dask cluster, with the same interface as `Pool`.
+"""Run jobs on a Dask cluster (`--dask ADDRESS`), with the same interface as the local `Pool`.
+
+Commands call `simulation_pool`, which chooses between the two.
 
 The scheduler repeats the jobs of a lost worker. All workers need the same version of chaosctl. A process runs only one
 simulation at a time, so give each worker one thread: `dask worker ADDRESS --nworkers 8 --nthreads 1`.
@@ -10,16 +12,17 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, Generic, TypeVar
 
-from chaosctl.errors import BadInput, explained
-from chaosctl.registry import files_read, using_files
+from chaosctl.error_messages import converting_errors
+from chaosctl.errors import BadInput
 from chaosctl.runner.source import source_digest
-from chaosctl.search.pool import Died, Pool, cores
+from chaosctl.search.pool import JobFailure, JobRunner, Pool, core_count
+from chaosctl.user_code import files_read, using_files
 
-J = TypeVar("J")
-R = TypeVar("R")
+JobT = TypeVar("JobT")
+ResultT = TypeVar("ResultT")
 
 MAX_JOBS_PER_THREAD = 4
-"""Jobs are submitted ahead, so that no worker waits for the network."""
+"""How many jobs are submitted ahead. A thread then finds its next job without waiting for the network."""
 
 CONNECT_TIMEOUT_S = 10.0
 
@@ -27,36 +30,40 @@ WORKER_TIMEOUT_S = 60.0
 """How long to wait for the first worker, which may start at the same time as chaosctl."""
 
 _SIMULATION_LOCK = Lock()
+"""Keeps the threads of a worker from running two simulations at once."""
 
 
 def simulation_pool(
-    work: Callable[[J], R], address: str | None, workers: int | None = None
-) -> "Pool[J, R] | DaskPool[J, R]":
+    work: Callable[[JobT], ResultT], address: str | None, workers: int | None = None
+) -> JobRunner[JobT, ResultT]:
     """Return the cluster at `address`, or else `workers` processes on this machine: by default, one per core."""
-    return Pool(work, workers=workers or cores()) if address is None else DaskPool(work, address)
+    if address is not None:
+        return DaskPool(work, address)
+    return Pool(work, workers=workers or core_count())
 
 
-class DaskPool(Generic[J, R]):
+class DaskPool(Generic[JobT, ResultT]):
     """Runs `work` on jobs through the scheduler at `address`. The workers must be able to import `work`."""
 
-    def __init__(self, work: Callable[[J], R], address: str) -> None:
-        self._work, self._address = work, address
+    def __init__(self, work: Callable[[JobT], ResultT], address: str) -> None:
+        self._work = work
+        self._address = address
 
-    def run(self, jobs: Iterable[J], seconds: float | None = None) -> Generator[tuple[J, R | Died]]:
+    def run(self, jobs: Iterable[JobT], seconds: float | None = None) -> Generator[tuple[JobT, ResultT | JobFailure]]:
         """Yield each job with its result in order of completion, for at most `seconds`.
 
         Closing the generator cancels unfinished jobs. Raises BadInput if the cluster cannot be used.
         """
-        waiting = iter(jobs)
+        pending_jobs = iter(jobs)
         with self._connect() as client:
             from distributed import as_completed  # noqa: PLC0415 - `_connect` has checked for it.
 
             completed = as_completed(loop=client.loop, timeout=seconds)
-            in_flight: dict[str, J] = {}  # By the key of the job's future.
+            in_flight: dict[str, JobT] = {}  # By the key of the job's future.
             while True:
-                threads = max(1, sum(client.nthreads().values()))
-                free_slots = MAX_JOBS_PER_THREAD * threads - len(in_flight)
-                for job in islice(waiting, max(0, free_slots)):  # There may be fewer threads than a moment ago.
+                for job in islice(pending_jobs, _free_slots(client, len(in_flight))):
+                    # `files_read` holds the user's Python files that this process has loaded, such as own checks.
+                    # With `pure=False`, equal jobs get different keys, so Dask does not merge them.
                     future = client.submit(_run_exclusively, self._work, job, dict(files_read), pure=False)
                     in_flight[future.key] = job
                     completed.add(future)
@@ -67,9 +74,10 @@ class DaskPool(Generic[J, R]):
                 except TimeoutError:
                     return
                 for future in batch:
-                    yield in_flight.pop(future.key), _result(future)
+                    yield in_flight.pop(future.key), _result_of(future)
 
     def _connect(self) -> Any:
+        """Return a `distributed.Client` whose workers can run our jobs, or raise BadInput."""
         try:
             from distributed import Client  # noqa: PLC0415 - an optional dependency.
         except ImportError:
@@ -84,25 +92,32 @@ class DaskPool(Generic[J, R]):
         return client
 
 
-def _problem_with_workers(client: Any) -> str:
-    """Return why the workers cannot run our jobs, or "" if they can."""
+def _free_slots(client: Any, jobs_in_flight: int) -> int:
+    """Return how many more jobs to submit. Workers may join or leave at any time, so this asks the scheduler."""
+    threads: int = max(1, sum(client.nthreads().values()))  # Without workers, a few jobs wait for one to join.
+    return max(0, MAX_JOBS_PER_THREAD * threads - jobs_in_flight)
+
+
+def _problem_with_workers(client: Any) -> str | None:
+    """Return why the workers cannot run our jobs, or None if they can."""
     try:
         client.wait_for_workers(1, timeout=WORKER_TIMEOUT_S)
     except TimeoutError:
         return "the scheduler has no workers. Start some with `dask worker`."
+    # A worker without chaosctl returns an exception in place of the digest, which differs too.
     for worker, digest in client.run(source_digest, on_error="return").items():
         if digest != source_digest():
             return f"{worker} lacks this version of chaosctl. Install the same one."
-    return ""
+    return None
 
 
-def _run_exclusively(work: Callable[[J], R], job: J, files: dict[Path, bytes]) -> R:
+def _run_exclusively(work: Callable[[JobT], ResultT], job: JobT, files: dict[Path, bytes]) -> ResultT:
     """Run a job with the user's Python files. Each job brings them, because a worker may join at any time."""
-    with _SIMULATION_LOCK, using_files(files), explained():
+    with _SIMULATION_LOCK, using_files(files), converting_errors():
         return work(job)
 
 
-def _result(future: Any) -> Any:
-    """Return a job's result, or `Died` if it raised or the scheduler gave up on it."""
+def _result_of(future: Any) -> Any:
+    """Return a job's result, or `JobFailure` if it raised or the scheduler gave up on it."""
     failure = future.exception()
-    return future.result() if failure is None else Died(f"{type(failure).__name__}: {failure}")
+    return future.result() if failure is None else JobFailure(f"{type(failure).__name__}: {failure}")

@@ -9,126 +9,155 @@ import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from itertools import tee, zip_longest
+from itertools import islice, tee, zip_longest
 from random import Random
+from typing import NamedTuple
 
 import msgspec
 
 from chaosctl.errors import RunError
-from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, METRICS, VERDICT
+from chaosctl.history.folder import EVENTS_FILE, FAULTS_FILE, HISTORY_FILE, MESSAGES_FILE, METRICS_FILE, VERDICT_FILE
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node import seeds
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.pool import Died, Pool
-from chaosctl.search.trial import Trial, plan_of
+from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.seed_job import SeedJob, plan_of
 
 HASH_SEEDS = ("1", "2")
+"""The PYTHONHASHSEED of each of the two pools."""
+
+Trace = bytes
+"""The `_TraceLine`s of a run as compressed JSON. Equal runs give equal bytes, so most are never decoded."""
 
 
 @dataclass(frozen=True)
 class Difference:
-    """The first difference between two traces: its `place`, the line in each trace, and the line `before` it."""
+    """The first line in which the two traces of a seed differ."""
 
     seed: int
     place: str
+    """Such as "events.jsonl.gz, number 12"."""
     first: str
+    """The line in the first trace."""
     second: str
+    """The line in the second trace."""
     before: str = ""
+    """The last line that both traces share."""
+
+
+class _TraceLine(NamedTuple):
+    """One step of a run. `kind` is the file that a row goes to, or the purpose of a random draw."""
+
+    kind: str
+    content: str
+
+    def __str__(self) -> str:
+        return f"{self.kind}\t{self.content}"
 
 
 def check_determinism(
-    trials: Iterable[Trial], workers: int, trace: "Callable[[Trial], bytes] | None" = None
+    jobs: Iterable[SeedJob], workers: int, trace: Callable[[SeedJob], Trace] | None = None
 ) -> Generator[tuple[int, Difference | None]]:
-    """Yield each seed with its first difference, or None. `trace` replaces `traced`, and must be importable."""
-    work = trace or traced
-    pool_size = max(1, workers // 2)
-    first_trials, second_trials = tee(trials)
+    """Yield each seed with its first difference, or None. `trace` replaces `trace_run`, and must be importable."""
+    work = trace or trace_run
+    pool_size = max(1, workers // 2)  # The two pools run at the same time, and share the workers.
+    first_jobs, second_jobs = tee(jobs)
     pools = [Pool(work, workers=pool_size, environment={"PYTHONHASHSEED": hash_seed}) for hash_seed in HASH_SEEDS]
 
     # The pools finish the seeds in different orders, so the first trace of a seed waits here for the second.
-    unpaired: dict[int, bytes | Died] = {}
-    with closing(pools[0].run(first_trials)) as first, closing(pools[1].run(_swapped(second_trials))) as second:
-        for pair in zip(first, second, strict=True):
-            for trial, result in pair:
-                if trial.seed in unpaired:
-                    yield trial.seed, _compare_traces(trial.seed, unpaired.pop(trial.seed), result)
+    unpaired: dict[int, Trace | JobFailure] = {}
+    with (
+        closing(pools[0].run(first_jobs)) as first_traces,
+        closing(pools[1].run(_swap_neighbours(second_jobs))) as second_traces,
+    ):
+        for pair in zip(first_traces, second_traces, strict=True):
+            for job, result in pair:
+                if job.seed in unpaired:
+                    yield job.seed, _compare_traces(job.seed, unpaired.pop(job.seed), result)
                 else:
-                    unpaired[trial.seed] = result
+                    unpaired[job.seed] = result
 
 
-def traced(trial: Trial) -> bytes:
-    """Run a trial and return its compressed trace. Each line has a kind, a tab, and the content."""
-    lines: list[str] = []
+def trace_run(job: SeedJob) -> Trace:
+    """Run a job and return its trace."""
+    lines: list[_TraceLine] = []
     try:
         with _trace_draws(lines):
-            finished = run_in_simulation(plan_of(trial), None, recorder=_TracingRecorder(lines))
+            run = run_in_simulation(plan_of(job), None, recorder=_TracingRecorder(lines))
     except RunError as error:
-        lines.append(f"its end\t{error}")
+        lines.append(_TraceLine("its end", str(error)))
     else:
-        lines += [
-            f"{name}\t{msgspec.json.encode(content).decode()}"
-            for name, content in ((METRICS, finished.metrics.as_json()), (VERDICT, finished.verdict))
-        ]
-    return zlib.compress("\n".join(lines).encode(), 1)
+        lines.append(_TraceLine(METRICS_FILE, _to_json(run.metrics.as_json())))
+        lines.append(_TraceLine(VERDICT_FILE, _to_json(run.verdict)))
+    return zlib.compress(msgspec.json.encode(lines), level=1)
 
 
-def _compare_traces(seed: int, left: bytes | Died, right: bytes | Died) -> Difference | None:
-    """Return the first difference between two compressed traces. A worker that died counts as one."""
-    if isinstance(left, Died) or isinstance(right, Died):
-        return Difference(seed, "a worker", first=_how_died(left), second=_how_died(right))
-    if left == right:
+def _compare_traces(seed: int, first: Trace | JobFailure, second: Trace | JobFailure) -> Difference | None:
+    """Return the first difference between two traces. A crashed worker counts as one."""
+    if isinstance(first, JobFailure) or isinstance(second, JobFailure):
+        return Difference(seed, "a worker", first=_failure_reason(first), second=_failure_reason(second))
+    if first == second:
         return None
 
-    first = zlib.decompress(left).decode().split("\n")
-    second = zlib.decompress(right).decode().split("\n")
-    before = ""
-    for index, (first_line, second_line) in enumerate(zip_longest(first, second, fillvalue="nothing more")):
+    first_lines, second_lines = _decode(first), _decode(second)
+    previous_line = ""
+    for index, (first_line, second_line) in enumerate(zip_longest(first_lines, second_lines, fillvalue="nothing more")):
         if first_line != second_line:
-            places = dict.fromkeys([_place(first, index), _place(second, index)])
-            return Difference(seed, " against ".join(places), first_line, second_line, before)
-        before = first_line
+            place = _describe_place(first_lines, second_lines, index)
+            return Difference(seed, place, str(first_line), str(second_line), before=previous_line)
+        previous_line = str(first_line)
     return None
 
 
-def _how_died(result: bytes | Died) -> str:
-    return result.how if isinstance(result, Died) else ""
+def _decode(trace: Trace) -> list[_TraceLine]:
+    return msgspec.json.decode(zlib.decompress(trace), type=list[_TraceLine])
 
 
-def _place(lines: list[str], index: int) -> str:
+def _to_json(content: object) -> str:
+    return msgspec.json.encode(content).decode()
+
+
+def _failure_reason(result: Trace | JobFailure) -> str:
+    return result.reason if isinstance(result, JobFailure) else ""
+
+
+def _describe_place(first_lines: list[_TraceLine], second_lines: list[_TraceLine], index: int) -> str:
+    """Name the line at which two traces differ. One run may draw a number where the other sends a message."""
+    first_name = _name_line(first_lines, index)
+    second_name = _name_line(second_lines, index)
+    return first_name if first_name == second_name else f"{first_name} against {second_name}"
+
+
+def _name_line(lines: list[_TraceLine], index: int) -> str:
     """Name a line of a trace by its kind and its number among lines of that kind."""
     if index == len(lines):
         return "the end"
-    kinds = [line.partition("\t")[0] for line in lines[: index + 1]]
+    kinds = [line.kind for line in lines[: index + 1]]
     return f"{kinds[-1]}, number {kinds.count(kinds[-1])}"
 
 
-def _swapped(trials: Iterable[Trial]) -> Iterator[Trial]:
-    """Swap neighbouring trials, so that each has a different predecessor than in the other pool."""
-    waiting: list[Trial] = []
-    for trial in trials:
-        if waiting:
-            yield trial
-            yield waiting.pop()
-        else:
-            waiting.append(trial)
-    yield from waiting
+def _swap_neighbours(jobs: Iterable[SeedJob]) -> Iterator[SeedJob]:
+    """Turn 0 1 2 3 into 1 0 3 2, so that each job has a different predecessor than in the other pool."""
+    remaining = iter(jobs)
+    while pair := list(islice(remaining, 2)):
+        yield from reversed(pair)
 
 
 @contextmanager
-def _trace_draws(lines: list[str]) -> Iterator[None]:
+def _trace_draws(lines: list[_TraceLine]) -> Iterator[None]:
     """Make random generators that are created in this context append their draws to `lines`."""
 
-    def make(purpose: str, number: int) -> Random:
-        generator = _TracingRandom(number)
-        generator.on_draw = lambda value: lines.append(f"draw of {purpose}\t{value!r}")
+    def make_generator(purpose: str, seed: int) -> Random:
+        generator = _TracingRandom(seed)
+        generator.on_draw = lambda value: lines.append(_TraceLine(f"draw of {purpose}", repr(value)))
         return generator
 
-    seeds.make = make
+    seeds.generator_factory = make_generator
     try:
         yield
     finally:
-        seeds.make = seeds.plain
+        seeds.generator_factory = seeds.default_generator
 
 
 class _TracingRandom(Random):
@@ -150,26 +179,25 @@ class _TracingRandom(Random):
 class _TracingRecorder(Recorder):
     """An in-memory recorder that also appends each row to a trace."""
 
-    def __init__(self, lines: list[str]) -> None:
+    def __init__(self, lines: list[_TraceLine]) -> None:
         super().__init__(None, messages_wanted=True)
         self._lines = lines
-        self._encode = msgspec.json.Encoder().encode
 
     def operation(self, row: Operation) -> None:
-        self._trace(HISTORY, row)
+        self._trace(HISTORY_FILE, row)
         super().operation(row)
 
-    def event(self, row: Event) -> None:
-        self._trace(EVENTS, row)
+    def event(self, row: EventRow) -> None:
+        self._trace(EVENTS_FILE, row)
         super().event(row)
 
     def message(self, row: MessageRow) -> None:
-        self._trace(MESSAGES, row)
+        self._trace(MESSAGES_FILE, row)
         super().message(row)
 
     def fault(self, row: FaultRow) -> None:
-        self._trace(FAULTS, row)
+        self._trace(FAULTS_FILE, row)
         super().fault(row)
 
     def _trace(self, file: str, row: object) -> None:
-        self._lines.append(f"{file}\t{self._encode(row).decode()}")
+        self._lines.append(_TraceLine(file, _to_json(row)))

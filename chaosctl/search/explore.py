@@ -1,43 +1,45 @@
-"""Systematic fault injection: try every fault at every place that a run reaches, and optionally every pair.
+"""Systematic fault injection: try every fault at every site that a run reaches, and optionally every pair.
 
-The experiment first runs without faults, to record its places (see `schedules.py`). Each fault at each place is then
-one schedule. The second fault of a pair is placed in the run with the first, so recovery code is tested too. A pair is
-tried in one order only, and only if neither fault fails alone.
+The experiment first runs without faults, to record its sites: the messages that nodes send, and the named points in
+their code (see `schedules.py`). A *schedule* is the faults of one run, such as "drop the first prepare from n1 to n2".
+Each fault at each site gives one schedule.
 
-A failing schedule is written as an experiment file that reproduces it. Thresholds are ignored, because they describe
-the experiment's own faults.
+For pairs, each single fault runs again, and the second fault goes to the sites that this run reaches afterwards. So it
+also hits recovery code, which a run without faults never executes. Faults that fail alone are left out of pairs.
+
+A failing schedule is a *counterexample*, and is written as an experiment file that reproduces it. Thresholds on
+metrics are ignored, because their author chose them for the experiment's own faults.
 
 Any untried schedule may be the one that fails. So an exploration that is cut short can fail, but it cannot pass.
 """
 
 import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol
 
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.folder import below, safe_name, write_text
+from chaosctl.history.folder import safe_join, safe_name, write_text
 from chaosctl.history.search_documents import ExploreDocument
-from chaosctl.node.seeds import stream
-from chaosctl.search.pool import Died
+from chaosctl.node.seeds import random_stream
+from chaosctl.search.pool import JobFailure, JobRunner
 from chaosctl.search.schedules import (
-    Attempt,
     FaultDurations,
-    Outcome,
-    Place,
     PlacedFault,
+    ReachedSite,
     Schedule,
+    ScheduleJob,
+    ScheduleResult,
     describe_schedule,
     faults_at,
     operator_commands,
-    prepared,
-    scheduled,
+    parse_once,
     try_schedule,
+    with_schedule,
 )
 
 MAX_COUNTEREXAMPLE_FILES = 100
@@ -47,20 +49,15 @@ MAX_UNKNOWN_SHARE = 0.05
 
 
 @dataclass(frozen=True)
-class Breadth:
-    """The bounds of an exploration: at most `limit` schedules, `seconds`, and `occurrences` of each site."""
+class ExploreOptions:
+    """How far an exploration goes. None means no limit."""
 
     pairs: bool = False
     limit: int | None = None
+    """The number of schedules to try at most."""
     seconds: float | None = None
     occurrences: int = 3
-
-
-class Workers(Protocol):
-    """Runs attempts, as a `Pool` does."""
-
-    def run(self, jobs: Iterable[Attempt], seconds: float | None = None) -> Generator[tuple[Attempt, Outcome | Died]]:
-        """Yield each job with its result in order of completion, for at most `seconds`."""
+    """Faults are placed only at the first few occurrences of each point and message."""
 
 
 @dataclass
@@ -72,8 +69,8 @@ class Coverage:
 
 
 @dataclass
-class SiteCounts:
-    """How many schedules with a fault at one site were tried, and how many of them failed."""
+class LocationCounts:
+    """How many schedules with a fault at one point or message were tried, and how many of them failed."""
 
     tried: int = 0
     failed: int = 0
@@ -81,12 +78,13 @@ class SiteCounts:
 
 @dataclass(frozen=True)
 class Counterexample:
-    """A schedule that fails the checks in `violated`. `extended` is as in `Outcome`."""
+    """A schedule that fails the checks in `violated`."""
 
     schedule: Schedule
     violated: tuple[str, ...]
     why: str
-    extended: Experiment | None = None
+    extended_experiment: Experiment | None = None
+    """If the failure showed only in a run with more time than the file allows, that longer experiment."""
 
 
 @dataclass
@@ -95,24 +93,27 @@ class Exploration:
 
     experiment: Experiment
     seed: int
-    text: str
-    """The experiment without faults, as TOML."""
+    experiment_toml: str
+    """The experiment without faults, as workers get it."""
     durations: FaultDurations
-    baseline: Outcome
-    """The outcome of the run without faults."""
+    without_faults: ScheduleResult
+    """The result of the first run. Single faults are placed at the sites that it reached."""
     singles: Coverage = field(default_factory=Coverage)
     pairs: Coverage = field(default_factory=Coverage)
     passed: int = 0
     missed: int = 0
     """The number of schedules in which a fault had no effect."""
     suspected: int = 0
+    """The number of schedules in which a check found something wrong that the run could not prove."""
     counterexamples: list[Counterexample] = field(default_factory=list)
     unknown: Counter[str] = field(default_factory=Counter)
-    """The number of other schedules without a verdict, by reason."""
-    died: list[str] = field(default_factory=list)
+    """The number of schedules with an unknown verdict, by reason. It includes the `suspected`, but not the `missed`."""
+    job_failures: list[str] = field(default_factory=list)
     """A description of each schedule that crashed its worker."""
-    sites: dict[str, SiteCounts] = field(default_factory=dict)
+    locations: dict[str, LocationCounts] = field(default_factory=dict)
+    """By `FaultSite.location`."""
     excluded_from_pairs: set[PlacedFault] = field(default_factory=set)
+    """Faults that alone fail, crash their worker, or have no effect. A pair with one of them would show nothing new."""
     wall_s: float = 0.0
     cpu_s: float = 0.0
     is_interrupted: bool = False
@@ -128,12 +129,12 @@ class Exploration:
         """A counterexample is a regression, unless the experiment expects that failure."""
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
-        if self.died:
+        if self.job_failures:
             return ExitCode.RUN_ERROR
 
         failures = [example.violated for example in self.counterexamples]
-        if self.baseline.violated:
-            failures.append(self.baseline.violated)
+        if self.without_faults.violated:
+            failures.append(self.without_faults.violated)
 
         expect = self.experiment.expect
         if expect.verdict == "fail":
@@ -145,57 +146,64 @@ class Exploration:
         return ExitCode.PASSED if self._is_conclusive() else ExitCode.UNKNOWN
 
     def _is_conclusive(self) -> bool:
-        """Return whether finding no counterexample counts as a pass."""
-        if self.is_cut_short or not self.passed or self.suspected or self.baseline.is_suspected:
+        """Return whether finding no counterexample counts as a pass.
+
+        Every schedule must have been tried, at least one must have passed, and no run may be suspected of a bug.
+        A few other unknown verdicts are tolerated.
+        """
+        if self.is_cut_short or not self.passed or self.suspected or self.without_faults.is_suspected:
             return False
         return self.unknown.total() <= MAX_UNKNOWN_SHARE * self.tried
 
     @property
     def progress(self) -> str:
         """One line for the progress display."""
-        seen = f"{self.singles.tried:,} of {self.singles.total:,} single faults"
+        coverage = f"{self.singles.tried:,} of {self.singles.total:,} single faults"
         if self.pairs.total:
-            seen += f", {self.pairs.tried:,} of {self.pairs.total:,} pairs"
-        return f"{self.experiment.name}: {seen}; {len(self.counterexamples):,} failures"
+            coverage += f", {self.pairs.tried:,} of {self.pairs.total:,} pairs"
+        return f"{self.experiment.name}: {coverage}; {len(self.counterexamples):,} failures"
 
     def sort(self) -> None:
         """Sort the counterexamples: fewest faults first, then earliest."""
-        order = {place: number for number, (_, place) in enumerate(self.baseline.places)}
+        # A site that only a run with a fault reaches has no number here, and sorts last.
+        order = {site: number for number, (_, site) in enumerate(self.without_faults.reached)}
 
         def sort_key(counterexample: Counterexample) -> tuple[int, list[int], Schedule]:
             schedule = counterexample.schedule
-            return len(schedule), [order.get(fault.place, len(order)) for fault in schedule], schedule
+            return len(schedule), [order.get(fault.site, len(order)) for fault in schedule], schedule
 
         self.counterexamples.sort(key=sort_key)
 
-    def take(self, schedule: Schedule, outcome: Outcome | Died) -> None:
-        """Record the outcome of a schedule."""
+    def record(self, schedule: Schedule, result: ScheduleResult | JobFailure) -> None:
+        """Record the result of a schedule."""
         coverage = self.singles if len(schedule) == 1 else self.pairs
         coverage.tried += 1
-        has_failed = isinstance(outcome, Outcome) and outcome.verdict == "fail"
-        for site in {fault.place.site for fault in schedule}:
-            counts = self.sites.setdefault(site, SiteCounts())
+        has_failed = isinstance(result, ScheduleResult) and result.verdict == "fail"
+        for location in {fault.site.location for fault in schedule}:
+            counts = self.locations.setdefault(location, LocationCounts())
             counts.tried += 1
             if has_failed:
                 counts.failed += 1
-        if isinstance(outcome, Died):
-            self.died.append(f"{describe_schedule(schedule, self.durations)}: {outcome.how}")
-        else:
-            self._count_verdict(schedule, outcome)
-        if len(schedule) == 1 and (has_failed or isinstance(outcome, Died) or outcome.missed):
-            self.excluded_from_pairs.update(schedule)  # No second fault makes this one more interesting.
 
-    def _count_verdict(self, schedule: Schedule, outcome: Outcome) -> None:
-        self.cpu_s += outcome.cpu_s
-        if outcome.verdict == "fail":
-            self.counterexamples.append(Counterexample(schedule, outcome.violated, outcome.why, outcome.extended))
-        elif outcome.is_suspected:
+        if isinstance(result, JobFailure):
+            self.job_failures.append(f"{describe_schedule(schedule, self.durations)}: {result.reason}")
+        else:
+            self._count_verdict(schedule, result)
+        if len(schedule) == 1 and (has_failed or isinstance(result, JobFailure) or result.missed):
+            self.excluded_from_pairs.update(schedule)
+
+    def _count_verdict(self, schedule: Schedule, result: ScheduleResult) -> None:
+        self.cpu_s += result.cpu_s
+        if result.verdict == "fail":
+            counterexample = Counterexample(schedule, result.violated, result.why, result.extended_experiment)
+            self.counterexamples.append(counterexample)
+        elif result.is_suspected:
             self.suspected += 1
-            self.unknown[outcome.why] += 1
-        elif outcome.missed:
+            self.unknown[result.why] += 1
+        elif result.missed:
             self.missed += 1
-        elif outcome.verdict == "unknown":
-            self.unknown[outcome.why] += 1
+        elif result.verdict == "unknown":
+            self.unknown[result.why] += 1
         else:
             self.passed += 1
 
@@ -203,19 +211,21 @@ class Exploration:
 def explore(
     experiment: Experiment,
     seed: int,
-    breadth: Breadth,
-    workers: Workers,
+    options: ExploreOptions,
+    workers: JobRunner[ScheduleJob, ScheduleResult],
     progress: Callable[[Exploration], None] = lambda _: None,
 ) -> Exploration:
-    """Try all schedules within `breadth`. Ctrl-C stops the exploration and keeps the results so far."""
+    """Try all schedules within `options`. Ctrl-C stops the exploration and keeps the results so far."""
     expect = experiment.expect.model_copy(update={"thresholds": []})
-    text = dump(experiment.model_copy(update={"faults": operator_commands(experiment), "expect": expect, "seed": seed}))
-    fault_free, _, durations = prepared(text)
-    baseline = try_schedule(Attempt(text, seed, (), breadth.occurrences))
-    exploration = Exploration(fault_free, seed, text, durations, baseline)
-    if baseline.verdict == "pass":
+    changes = {"faults": operator_commands(experiment), "expect": expect, "seed": seed}
+    experiment_toml = dump(experiment.model_copy(update=changes))
+    fault_free, _pattern, durations = parse_once(experiment_toml)
+
+    without_faults = try_schedule(ScheduleJob(experiment_toml, seed, schedule=(), occurrences=options.occurrences))
+    exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)
+    if without_faults.verdict == "pass":
         try:
-            _Search(exploration, breadth, workers, progress).run()
+            _Explorer(exploration, options, workers, progress).run()
         except KeyboardInterrupt:
             exploration.is_cut_short = True
             exploration.is_interrupted = True
@@ -225,20 +235,23 @@ def explore(
 
 def write_files(exploration: Exploration, results: Path) -> dict[Schedule, Path]:
     """Write the shortest counterexamples as experiments below `results`, replacing earlier ones."""
-    folder = below(results, safe_name(exploration.experiment.name), "explore")
+    folder = safe_join(results, safe_name(exploration.experiment.name), "explore")
     folder.mkdir(parents=True, exist_ok=True)
-    for old in folder.glob("[0-9][0-9][0-9]-*.toml"):
-        old.unlink()
-    written = {}
+    for old_file in folder.glob("[0-9][0-9][0-9]-*.toml"):
+        old_file.unlink()
+
+    files = {}
     for number, counterexample in enumerate(exploration.counterexamples[:MAX_COUNTEREXAMPLE_FILES], 1):
         schedule = counterexample.schedule
         path = folder / f"{number:03}-{safe_name('-'.join(map(str, schedule)))}.toml"
         description = f"Found by explore: {describe_schedule(schedule, exploration.durations)}. {counterexample.why}"
-        experiment = counterexample.extended or scheduled(exploration.experiment, schedule, exploration.durations)
+        experiment = counterexample.extended_experiment
+        if experiment is None:
+            experiment = with_schedule(exploration.experiment, schedule, exploration.durations)
         described = experiment.model_copy(update={"description": description})
         write_text(path, dump(described))
-        written[schedule] = path
-    return written
+        files[schedule] = path
+    return files
 
 
 def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> ExploreDocument:
@@ -251,13 +264,13 @@ def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> Exp
         "exit_code": int(exploration.exit_code),
         "is_interrupted": exploration.is_interrupted,
         "is_cut_short": exploration.is_cut_short,
-        "without_faults": {"verdict": exploration.baseline.verdict, "why": exploration.baseline.why},
-        "singles": asdict(exploration.singles),
-        "pairs": asdict(exploration.pairs),
+        "without_faults": {"verdict": exploration.without_faults.verdict, "why": exploration.without_faults.why},
+        "singles": {"tried": exploration.singles.tried, "total": exploration.singles.total},
+        "pairs": {"tried": exploration.pairs.tried, "total": exploration.pairs.total},
         "passed": exploration.passed,
         "missed": exploration.missed,
         "unknown": [{"why": why, "count": count} for why, count in exploration.unknown.most_common()],
-        "died": exploration.died,
+        "died": exploration.job_failures,
         "wall_s": exploration.wall_s,
         "cpu_s": exploration.cpu_s,
         "counterexamples": [
@@ -270,28 +283,32 @@ def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> Exp
             for example in exploration.counterexamples
         ],
         "sites": [
-            {"site": site, "schedules": counts.tried, "counterexamples": counts.failed}
-            for site, counts in _sites_in_order(exploration).items()
+            {"site": location, "schedules": counts.tried, "counterexamples": counts.failed}
+            for location, counts in _locations_in_order(exploration).items()
         ],
     }
 
 
-def _sites_in_order(exploration: Exploration) -> dict[str, SiteCounts]:
-    """Order the sites as the run without faults reached them. Those that only a fault leads to come last."""
-    counts = exploration.sites
-    reached = [place.site for _, place in exploration.baseline.places if place.site in counts]
+def _locations_in_order(exploration: Exploration) -> dict[str, LocationCounts]:
+    """Order the locations as the run without faults reached them. Those that only a fault leads to come last."""
+    counts = exploration.locations
+    reached = [site.location for _, site in exploration.without_faults.reached if site.location in counts]
     after_a_fault = sorted(counts.keys() - reached)
-    return {site: counts[site] for site in reached + after_a_fault}
+    return {location: counts[location] for location in reached + after_a_fault}
 
 
-class _Search:
-    """Generates schedules, sends them to the workers, and records the outcomes."""
+class _Explorer:
+    """Generates schedules, sends them to the workers, and records the results."""
 
     def __init__(
-        self, exploration: Exploration, breadth: Breadth, workers: Workers, progress: Callable[[Exploration], None]
+        self,
+        exploration: Exploration,
+        options: ExploreOptions,
+        workers: JobRunner[ScheduleJob, ScheduleResult],
+        progress: Callable[[Exploration], None],
     ) -> None:
         self._exploration = exploration
-        self._breadth = breadth
+        self._options = options
         self._workers = workers
         self._progress = progress
         self._started = time.perf_counter()
@@ -299,84 +316,89 @@ class _Search:
     def run(self) -> None:
         """Try single faults, then pairs."""
         exploration = self._exploration
-        faults = [fault for _, place in exploration.baseline.places for fault in faults_at(place)]
+        faults = [fault for _, site in exploration.without_faults.reached for fault in faults_at(site)]
         singles = self._shuffled((fault,) for fault in faults)
         exploration.singles.total = len(singles)
         self._try_all(singles)
 
-        if self._breadth.pairs:
+        if self._options.pairs:
             survived = [single for single in singles if exploration.excluded_from_pairs.isdisjoint(single)]
             pairs = self._pairs(survived)
             exploration.pairs.total = len(pairs)
             self._try_all(pairs)
 
     def _try_all(self, schedules: Sequence[Schedule]) -> None:
-        limit = self._breadth.limit
+        limit = self._options.limit
         remaining = None if limit is None else limit - self._exploration.tried
-        for schedule, outcome in self._outcomes(schedules, limit=remaining):
-            self._exploration.take(schedule, outcome)
+        for schedule, result in self._run_schedules(schedules, limit=remaining):
+            self._exploration.record(schedule, result)
             self._progress(self._exploration)
 
-    def _outcomes(
+    def _run_schedules(
         self, schedules: Sequence[Schedule], *, limit: int | None = None, occurrences: int = 0
-    ) -> Iterator[tuple[Schedule, Outcome | Died]]:
+    ) -> Iterator[tuple[Schedule, ScheduleResult | JobFailure]]:
         """Run up to `limit` schedules in the time that is left, and record whether any remain.
 
-        Each outcome lists the first `occurrences` of the sites that its run reached.
+        Each result lists the first `occurrences` of the sites that its run reached.
         """
         exploration = self._exploration
-        attempts = (
-            Attempt(exploration.text, exploration.seed, schedule, occurrences)
+        jobs = (
+            ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, occurrences)
             for schedule in schedules[:limit]
             if not self._is_over()
         )
         finished = 0
         if not self._is_over():
-            with closing(self._workers.run(attempts, self._seconds_left())) as outcomes:
-                for attempt, outcome in outcomes:
+            with closing(self._workers.run(jobs, self._seconds_left())) as finished_jobs:
+                for job, result in finished_jobs:
                     finished += 1
                     exploration.wall_s = time.perf_counter() - self._started
-                    yield attempt.schedule, outcome
+                    yield job.schedule, result
         if finished < len(schedules):
             exploration.is_cut_short = True
 
     def _seconds_left(self) -> float | None:
-        if self._breadth.seconds is None:
+        if self._options.seconds is None:
             return None
         elapsed_s = time.perf_counter() - self._started
-        return max(0.0, self._breadth.seconds - elapsed_s)
+        return max(0.0, self._options.seconds - elapsed_s)
 
     def _is_over(self) -> bool:
-        return self._seconds_left() == 0 or self._exploration.tried == self._breadth.limit
+        return self._seconds_left() == 0 or self._exploration.tried == self._options.limit
 
     def _pairs(self, singles: Sequence[Schedule]) -> list[Schedule]:
         """Run each single fault again, and pair it with the faults that can follow it in that run."""
-        reached_ns = {place: time_ns for time_ns, place in self._exploration.baseline.places}
+        reached_ns = {site: time_ns for time_ns, site in self._exploration.without_faults.reached}
         pairs: set[Schedule] = set()
-        for (first,), outcome in self._outcomes(singles, occurrences=self._breadth.occurrences):
-            if isinstance(outcome, Died):
+        for (first,), result in self._run_schedules(singles, occurrences=self._options.occurrences):
+            if isinstance(result, JobFailure):
                 continue
-            for second in _second_faults(first, outcome.places, reached_ns[first.place]):
+            for second in _second_faults(first, result.reached, reached_ns[first.site]):
                 if second not in self._exploration.excluded_from_pairs:
                     pairs.add((first, second))
 
-        # Both orders of two faults give the same experiment.
+        # If each of two faults can follow the other, the set has both (a, b) and (b, a). They give the same experiment,
+        # because a fault waits for its site and not for the other fault. So we keep only the order that sorts first.
         mirrored = {(first, second) for first, second in pairs if second < first and (second, first) in pairs}
         return self._shuffled(pairs - mirrored)
 
     def _shuffled(self, schedules: Iterable[Schedule]) -> list[Schedule]:
         """Shuffle the schedules, so that a search that stops early has still sampled the whole run."""
         ordered = sorted(schedules)  # The result must not depend on which worker finished first.
-        stream(self._exploration.seed, "explore").shuffle(ordered)
+        random_stream(self._exploration.seed, "explore").shuffle(ordered)
         return ordered
 
 
-def _second_faults(first: PlacedFault, places: Sequence[tuple[int, Place]], since_ns: int) -> Iterator[PlacedFault]:
-    """Yield every fault that can follow `first`, which happened at `since_ns`. `places` are those of its run."""
-    order = [place for _, place in places]
-    is_at_point = not first.place.dest
-    if is_at_point and first.place in order:  # Within one instant, only points are ordered.
-        places = places[order.index(first.place) :]
-    for time_ns, place in places:
-        if time_ns >= since_ns and place != first.place:
-            yield from faults_at(place)
+def _second_faults(first: PlacedFault, reached: Sequence[ReachedSite], since_ns: int) -> Iterator[PlacedFault]:
+    """Yield every fault that can follow `first`, which happened at `since_ns`. `reached` are the sites of its run.
+
+    Several sites can have the same simulated time. Among those, `reached` lists the points in their true order, and
+    then the messages. So if `first` is at a point, we can skip the points before it. If it is at a message, we cannot
+    tell what came earlier, and keep all sites of that time.
+    """
+    order = [site for _time_ns, site in reached]
+    if first.site.is_point and first.site in order:
+        reached = reached[order.index(first.site) :]
+    for time_ns, site in reached:
+        if time_ns >= since_ns and site != first.site:
+            yield from faults_at(site)

@@ -1,8 +1,12 @@
 """A process pool that survives worker crashes and identifies the job that caused them.
 
-Workers take jobs in batches. If a worker crashes, each job of its batch is retried alone, and is reported as `Died`
-only after MAX_CRASHES_PER_JOB crashes. So a worker that was killed from outside costs no result, and every job is
-reported exactly once. `concurrent.futures` would fail all pending jobs instead.
+    for job, result in Pool(run_seed, workers=8).run(jobs): ...
+
+Workers take jobs in batches. If a worker crashes, the pool cannot tell which job of the batch was to blame, so it
+retries each job alone. It reports a `JobFailure` only for a job that has been through MAX_CRASHES_PER_JOB crashes.
+So no result is lost when someone kills a worker from outside, and the pool reports every job exactly once.
+
+`concurrent.futures` does not fit here, because it fails all pending jobs when one worker crashes.
 """
 
 import math
@@ -18,13 +22,15 @@ from dataclasses import dataclass, field
 from itertools import islice
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
-from chaosctl.errors import ChaosctlError, RunError, explained
+from chaosctl.error_messages import converting_errors
+from chaosctl.errors import ChaosctlError, RunError
 
-J = TypeVar("J")
+JobT = TypeVar("JobT")
 
-R = TypeVar("R")
+ResultT = TypeVar("ResultT")
+ResultT_co = TypeVar("ResultT_co", covariant=True)
 
 TARGET_BATCH_S = 0.1
 """Batches grow until they take this long, which keeps the overhead of short jobs low."""
@@ -36,51 +42,63 @@ MAX_CRASHES_PER_JOB = 3
 EXIT_TIMEOUT_S = 5.0
 """How long a worker may take to exit after it has closed its pipe."""
 
-PRELOADED = ["chaosctl.search.preload"]
+PRELOADED_MODULES = ["chaosctl.search.preload"]
 """Modules that the fork server imports before it forks workers."""
 
 
 @dataclass(frozen=True)
-class Died:
+class JobFailure:
     """Takes the place of a result if the job raised an exception or kept crashing its worker."""
 
-    how: str
+    reason: str
 
     @classmethod
-    def of_status(cls, status: int | None) -> "Died":
+    def of_status(cls, status: int | None) -> "JobFailure":
         """Describe a worker's exit status. A negative status is a signal number."""
         if status is not None and status < 0:
             return cls(f"its worker was ended by {signal.Signals(-status).name}")
         return cls(f"its worker ended with status {status}")
 
 
-class Pool(Generic[J, R]):
+class JobRunner(Protocol[JobT, ResultT_co]):
+    """What a search needs to run its jobs. `Pool` is the usual one, and `DaskPool` runs them on other machines."""
+
+    def run(
+        self, jobs: Iterable[JobT], seconds: float | None = None
+    ) -> Generator[tuple[JobT, ResultT_co | JobFailure]]:
+        """Yield each job with its result for at most `seconds`. Closing the generator cancels unfinished jobs."""
+
+
+class Pool(Generic[JobT, ResultT]):
     """Runs `work` on jobs in `workers` processes. `work` must be importable, and jobs and results picklable.
 
-    With `environment`, workers are spawned instead of forked, so that variables such as PYTHONHASHSEED take effect.
+    On Linux, workers are forked from a server process that has already imported chaosctl, so they start quickly.
+    With `environment`, each worker is a new interpreter instead: Python reads PYTHONHASHSEED only when it starts.
     """
 
-    def __init__(self, work: Callable[[J], R], *, workers: int, environment: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, work: Callable[[JobT], ResultT], *, workers: int, environment: Mapping[str, str] | None = None
+    ) -> None:
         assert workers >= 1, "a pool needs at least one worker"
         self._work = work
         self._worker_count = workers
         self._environment = environment or {}
-        self._workers: list[_Worker[J]] = []
+        self._workers: list[_Worker[JobT]] = []
         self._batch_size = 1
 
-    def run(self, jobs: Iterable[J], seconds: float | None = None) -> Generator[tuple[J, R | Died]]:
+    def run(self, jobs: Iterable[JobT], seconds: float | None = None) -> Generator[tuple[JobT, ResultT | JobFailure]]:
         """Yield each job with its result in order of completion, for at most `seconds`.
 
         When the time is up or the generator is closed, the workers are killed and unfinished jobs are dropped.
         """
         deadline = math.inf if seconds is None else time.monotonic() + seconds
-        waiting = iter(jobs)
-        retries: deque[tuple[J, int]] = deque()  # Each job with the number of workers that it has crashed.
+        pending_jobs = iter(jobs)
+        retries: deque[_Retry[JobT]] = deque()
         try:
-            while self._dispatch(waiting, retries):
+            while self._dispatch(pending_jobs, retries):
                 remaining_s = None if seconds is None else max(0.0, deadline - time.monotonic())
                 ready = wait([worker.connection for worker in self._workers if worker.batch], remaining_s)
-                if not ready:
+                if not ready:  # The time is up.
                     return
                 for worker in [worker for worker in self._workers if worker.connection in ready]:
                     yield from self._collect(worker, retries)
@@ -89,49 +107,60 @@ class Pool(Generic[J, R]):
                 worker.kill()
             self._workers.clear()
 
-    def _dispatch(self, waiting: Iterator[J], retries: deque[tuple[J, int]]) -> bool:
+    def _dispatch(self, pending_jobs: Iterator[JobT], retries: deque["_Retry[JobT]"]) -> bool:
         """Give each idle worker a single retry or a new batch. Return whether any worker is busy."""
         for _ in range(self._worker_count - len(self._workers)):
-            self._workers.append(self._start())
+            self._workers.append(self._start_worker())
         for worker in self._workers:
             if worker.batch:
                 continue
             if retries:
-                job, worker.crashes = retries.popleft()
-                worker.batch = [job]
+                retry = retries.popleft()
+                worker.batch = [retry.job]
+                worker.crashes = retry.crashes
             else:
-                worker.batch = list(islice(waiting, self._batch_size))
+                worker.batch = list(islice(pending_jobs, self._batch_size))
                 worker.crashes = 0
             if worker.batch:
                 worker.send_batch()
         return any(worker.batch for worker in self._workers)
 
-    def _collect(self, worker: "_Worker[J]", retries: deque[tuple[J, int]]) -> Iterator[tuple[J, R | Died]]:
+    def _collect(
+        self, worker: "_Worker[JobT]", retries: deque["_Retry[JobT]"]
+    ) -> Iterator[tuple[JobT, ResultT | JobFailure]]:
         """Yield the results of a worker's batch. If it crashed, queue the jobs with their crash count for a retry."""
-        batch, worker.batch = worker.batch, []
+        batch = worker.batch
+        worker.batch = []
         try:
             results, elapsed_s = worker.connection.recv()
         except (EOFError, OSError):
             self._workers.remove(worker)
             status = worker.reap()
-            if worker.crashes + 1 < MAX_CRASHES_PER_JOB:
-                retries.extend((job, worker.crashes + 1) for job in batch)
+            crashes = worker.crashes + 1
+            if crashes < MAX_CRASHES_PER_JOB:
+                retries.extend(_Retry(job, crashes) for job in batch)
             else:
-                yield batch[0], Died.of_status(status)
+                (job,) = batch  # A retry runs alone, so no other job is to blame.
+                yield job, JobFailure.of_status(status)
         else:
-            ideal_size = int(TARGET_BATCH_S * len(batch) / (elapsed_s + 1e-9))
-            self._batch_size = max(1, min(ideal_size, 2 * self._batch_size, MAX_BATCH_JOBS))
+            self._adapt_batch_size(len(batch), elapsed_s)
             yield from zip(batch, results, strict=True)
 
-    def _start(self) -> "_Worker[J]":
+    def _adapt_batch_size(self, job_count: int, elapsed_s: float) -> None:
+        """Aim for batches of TARGET_BATCH_S. The size at most doubles, in case these jobs were unusually quick."""
+        ideal_size = TARGET_BATCH_S * job_count / elapsed_s if elapsed_s else math.inf
+        size = int(min(ideal_size, 2 * self._batch_size, MAX_BATCH_JOBS))
+        self._batch_size = max(1, size)
+
+    def _start_worker(self) -> "_Worker[JobT]":
         can_fork = sys.platform == "linux" and not self._environment
         context = multiprocessing.get_context("forkserver" if can_fork else "spawn")
         if can_fork:
-            context.set_forkserver_preload(PRELOADED)
+            context.set_forkserver_preload(PRELOADED_MODULES)
         parent_end, child_end = context.Pipe()
         process = context.Process(target=_serve, args=(self._work, child_end), daemon=True)  # type: ignore[attr-defined]
         try:
-            with explained(), _environment(self._environment):
+            with converting_errors(), _temporary_environment(self._environment):
                 process.start()
         except RunError as error:
             if isinstance(error.__cause__, EOFError | ConnectionError):  # The fork server has exited.
@@ -141,19 +170,32 @@ class Pool(Generic[J, R]):
         return _Worker(process, parent_end)
 
 
-def cores() -> int:
+def core_count() -> int:
     """Return how many cores this process may use."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    if hasattr(os, "sched_getaffinity"):  # Only Linux has it.
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+@dataclass(frozen=True)
+class _Retry(Generic[JobT]):
+    """A job that must run again, and how many workers have crashed while they had it."""
+
+    job: JobT
+    crashes: int
 
 
 @dataclass
-class _Worker(Generic[J]):
-    """A worker process and its current batch. `crashes` counts the workers that this batch has already crashed."""
+class _Worker(Generic[JobT]):
+    """A worker process, as the pool sees it."""
 
     process: BaseProcess
     connection: "Connection[Any, Any]"
-    batch: list[J] = field(default_factory=list)
+    """The pool sends a list of jobs. The worker answers with their results and the seconds that they took."""
+    batch: list[JobT] = field(default_factory=list)
+    """The jobs that it is running. Empty while it is idle."""
     crashes: int = 0
+    """If the batch is a retry, how many workers have crashed with its job before. Otherwise 0."""
 
     def send_batch(self) -> None:
         """Send the batch. If the worker has exited, the pool notices when it reads the results."""
@@ -183,27 +225,27 @@ def _serve(work: Callable[[Any], Any], connection: "Connection[Any, Any]") -> No
         except EOFError:
             return
         started = time.perf_counter()
-        results = [_result(work, job) for job in batch]
+        results = [_run_job(work, job) for job in batch]
         connection.send((results, time.perf_counter() - started))
 
 
-def _result(work: Callable[[J], R], job: J) -> R | Died:
-    """Run a job, and turn an exception into `Died`."""
+def _run_job(work: Callable[[JobT], ResultT], job: JobT) -> ResultT | JobFailure:
+    """Run a job, and turn an exception into `JobFailure`."""
     try:
-        with explained():
+        with converting_errors():
             return work(job)
     except ChaosctlError as error:
-        return Died(str(error))
+        return JobFailure(str(error))
 
 
 @contextmanager
-def _environment(variables: Mapping[str, str]) -> Iterator[None]:
-    before = {name: os.environ.get(name) for name in variables}
+def _temporary_environment(variables: Mapping[str, str]) -> Iterator[None]:
+    original_values = {name: os.environ.get(name) for name in variables}
     os.environ.update(variables)
     try:
         yield
     finally:
-        for name, value in before.items():
+        for name, value in original_values.items():
             if value is None:
                 del os.environ[name]
             else:

@@ -1,6 +1,7 @@
-"""Imports everything that a run may need into the fork server, so that workers start quickly.
+"""Import everything that a run may need. The fork server of `Pool` imports this module once, before it forks workers.
 
-This also pins a search to one version of the code, even if someone edits a file while it runs.
+The fork server is the process from which `multiprocessing` copies each worker. A worker inherits its modules, so it
+starts quickly. All workers of a search also run the same code, even if someone edits a source file meanwhile.
 """
 
 import sys
@@ -8,19 +9,28 @@ from importlib import import_module
 
 from chaosctl.catalogue import catalogue, load_check, load_fault, load_metric, load_pattern, load_workload
 
-# If this process cannot fork, the pool reports it. A traceback would add nothing.
+JOB_MODULES = ("chaosctl.search.explore", "chaosctl.search.seed_job", "chaosctl.runtimes.simulation")
+
+
+def _preload() -> None:
+    for module in JOB_MODULES:
+        import_module(module)
+
+    # The registries hold only names, and import a module when its entry is first used.
+    names = catalogue()
+    for pattern in names.patterns:
+        load_pattern(pattern)
+    for workload in names.workloads:
+        load_workload(workload)
+    for fault in names.faults:
+        load_fault(fault)
+    for check in names.checks:
+        load_check(check)
+    for metric in names.metrics():
+        load_metric(metric)
+
+
+# If the fork server cannot fork, for example for lack of memory, it exits with an exception. `Pool` notices that and
+# gives the user a short error with advice. This hook keeps the server from printing a traceback as well.
 sys.excepthook = lambda *_error: None
-
-for module in ("chaosctl.search.explore", "chaosctl.search.trial", "chaosctl.runtimes.simulation"):
-    import_module(module)
-
-_catalogue = catalogue()
-for _names, _load in (
-    (_catalogue.patterns, load_pattern),
-    (_catalogue.workloads, load_workload),
-    (_catalogue.faults, load_fault),
-    (_catalogue.checks, load_check),
-    (_catalogue.metrics(), load_metric),
-):
-    for _name in _names:
-        _load(_name)
+_preload()

@@ -1,4 +1,12 @@
-"""Load the experiment from a run's folder. The folder is untrusted, so it cannot bring code of its own."""
+"""Load the experiment from a run's folder, for commands that check or replay the run.
+
+An experiment may name Python files, and loading a file executes it. That is a risk, because the folder may come from
+someone else. There are two kinds of such files:
+
+- A file with code that the command needs, such as a check. We load it only if the user has run it before.
+- A file that describes how to start the system under test (`system.service.kind = "mine.py"`). Checking a run does not
+  start the system, so we never load this file. A placeholder takes its place.
+"""
 
 from dataclasses import replace
 from functools import partial
@@ -9,10 +17,14 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.service import INTERFACES
-from chaosctl.history.folder import EXPERIMENT, StoredRun
-from chaosctl.registry import OwnCode, is_own_file
+from chaosctl.history.folder import EXPERIMENT_FILE
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.runner.trust import untrusted_files
 from chaosctl.systems.system import System
+from chaosctl.user_code import UserCode, is_user_file
+
+PLACEHOLDER_KIND = "recorded"
+"""Takes the place of the user's file in `system.service.kind`."""
 
 
 def recorded_experiment(run: StoredRun) -> Experiment:
@@ -20,28 +32,35 @@ def recorded_experiment(run: StoredRun) -> Experiment:
 
     A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
     """
-    known, service = catalogue(), run.experiment.system.service
+    service = run.experiment.system.service
     overrides = []
-    if service and is_own_file(service.kind):
-        overrides = ['system.service.kind="recorded"', "system.service.options={}", "swarm={}"]
-    without_files = replace(
-        known,
+    if service and is_user_file(service.kind):
+        # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
+        overrides = [f'system.service.kind="{PLACEHOLDER_KIND}"', "system.service.options={}", "swarm={}"]
+
+    built_in = catalogue()
+    restricted_catalogue = replace(
+        built_in,
         activate=partial(_activate_if_trusted, run),
-        systems=(*known.systems, "recorded"),
-        system=lambda kind: known.system(kind) if kind in known.systems else _AnySystem,
+        systems=(*built_in.systems, PLACEHOLDER_KIND),
+        system=lambda kind: built_in.system(kind) if kind in built_in.systems else _PlaceholderSystem,
     )
-    return load_file(run.folder / EXPERIMENT, without_files, overrides)
+    return load_file(run.folder / EXPERIMENT_FILE, restricted_catalogue, overrides)
 
 
-def _activate_if_trusted(run: StoredRun, code: OwnCode) -> None:
+def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:
+    """Execute the experiment's Python files, or raise BadInput if the user has never run one of them."""
     if files := untrusted_files(code):
-        advice = f"If you trust it, run it once: chaosctl run {run.folder / EXPERIMENT}"
+        advice = f"If you trust it, run it once: chaosctl run {run.folder / EXPERIMENT_FILE}"
         raise BadInput(f"{run.folder}: needs {files[0]}, which you have never run. {advice}")
     code.activate()
 
 
-class _AnySystem(System):
-    """A placeholder that supports every workload. The recorded file already has the real system's defaults."""
+class _PlaceholderSystem(System):
+    """Claims to have a leader and every workload, so that validation accepts whatever the real system allowed.
+
+    It needs no default settings: the run wrote those of the real system into its experiment file.
+    """
 
     workloads: ClassVar[tuple[str, ...]] = tuple(INTERFACES)
 

@@ -1,4 +1,4 @@
-"""The steps that make an experiment smaller: remove list entries, restore defaults, and lower numbers.
+"""The steps by which `shrink` makes an experiment smaller: remove list entries, restore defaults, and lower numbers.
 
 Lists are reduced by removing chunks of halving size, as in A. Zeller, R. Hildebrandt, "Simplifying and Isolating
 Failure-Inducing Input" (2002). Numbers are bisected, assuming that a failure at one value also occurs at all larger
@@ -6,93 +6,108 @@ ones. If that is wrong, the result is not minimal, but it still fails.
 """
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.model import Experiment, Step, Table
-from chaosctl.experiment.values import Range, duration_text, toml_value
+from chaosctl.experiment.model import Experiment, ScriptStep, Table
+from chaosctl.experiment.values import Range, duration_text, short_toml_text
 from chaosctl.faults.plan import fault_names
 
 KeyPath = tuple[str | int, ...]
 """The way to a value in an experiment: ("faults", 0, "at") is the start of the first fault."""
 
-SCRIPT: KeyPath = ("workload", "script")
+SCRIPT_PATH: KeyPath = ("workload", "script")
 
-LISTS: tuple[KeyPath, ...] = (("faults",), SCRIPT, ("network", "links"), ("system", "nodes"))
+LISTS_TO_SHORTEN: tuple[KeyPath, ...] = (("faults",), SCRIPT_PATH, ("network", "links"), ("system", "nodes"))
 
-DEFAULTS: tuple[KeyPath, ...] = (
+KEYS_TO_RESET: tuple[KeyPath, ...] = (
     ("network", "latency"),
     ("network", "loss"),
     ("network", "duplicate"),
     ("disk", "sync"),
 )
+"""The keys to try with their default value."""
 
-NUMBERS: dict[KeyPath, float] = {
+MINIMUM_BY_KEY: dict[KeyPath, float] = {
     ("system", "nodes"): 1,
     ("duration",): 0.001,
-    ("grace",): 0.001,
+    ("grace",): 0.001,  # How long the workload continues after the faults have ended.
     ("workload", "rate"): 1.0,
     ("workload", "clients"): 1,
 }
 """The numbers to lower, each with its minimum."""
 
-TIMES: tuple[KeyPath, ...] = (("duration",), ("grace",), ("disk", "sync"))
+KEYS_IN_SECONDS: tuple[KeyPath, ...] = (("duration",), ("grace",), ("disk", "sync"))
 """Durations that the model stores as plain seconds."""
 
 FAULT_COUNTS: tuple[KeyPath, ...] = (("when", "nth"), ("match", "nth"), ("match", "count"), ("count",))
+"""The keys of a fault that are lowered towards 1."""
 
 FAULT_TIMES: tuple[KeyPath, ...] = (("at",), ("duration",), ("restart_after",), ("amount",))
-"""Keys of a fault. Counts are lowered towards 1, and times towards 0."""
+"""The keys of a fault that are lowered towards 0."""
 
 MAX_LINEAR_TRIES = 4
-"""Small counts are tried one by one before bisecting, because failures are rarely monotonic in `nth`."""
+"""How many of the smallest integers are tried one by one before bisecting.
+
+Bisection alone often misses them: losing the second message may cause a failure although losing the third does not.
+"""
 
 BISECTION_RATIO = 1.25
 """Bisection stops once the failing value is within this factor of the passing one."""
 
 
+class ValueChange(NamedTuple):
+    """The original and the current value of a key, as the report shows them."""
+
+    before: str
+    after: str
+
+
 class Reduction:
-    """Shrinks the experiment `best` for as long as the predicate `fails` stays true.
+    """Shrinks the experiment `smallest` for as long as the predicate `fails` stays true.
 
     For the report, `removed` has the removed entries of each list, and `lowered` the original and current value of each
     changed key.
     """
 
     def __init__(self, experiment: Experiment, fails: Callable[[Experiment], bool]) -> None:
-        self.best = experiment
+        self.smallest = experiment
         self.removed: dict[str, list[str]] = {}
-        self.lowered: dict[str, tuple[str, str]] = {}
+        self.lowered: dict[str, ValueChange] = {}
         self._fails = fails
 
-    def once(self) -> bool:
+    def reduce_once(self) -> bool:
         """Try each reduction once, and return whether the experiment got smaller."""
-        before = self.best
-        for path in LISTS:
-            if isinstance(value_at(self.best, path), list):
+        before = self.smallest
+        for path in LISTS_TO_SHORTEN:
+            if isinstance(value_at(self.smallest, path), list):
                 self._remove_chunks(path)
-        for path in DEFAULTS:
+        for path in KEYS_TO_RESET:
             self._restore_default(path)
 
-        faults = [("faults", number) for number in range(len(self.best.faults))]
+        faults = [("faults", number) for number in range(len(self.smallest.faults))]
         for fault in faults:
             self._repeat_less(fault)
-        for path, minimum in NUMBERS.items():
+        for path, minimum in MINIMUM_BY_KEY.items():
             self._lower(path, minimum)
         for fault in faults:
             for key in FAULT_TIMES:
                 self._lower(fault + key, minimum=0.0)
-        return self.best is not before
+        return self.smallest is not before
 
-    def script(self, steps: list[Step]) -> None:
-        """Replace the generated workload with a script, so that single operations can be removed."""
-        scripted = self.best.workload.model_copy(update={"script": steps, "rate": None})
-        smaller = self.best.model_copy(update={"workload": scripted})
+    def try_script(self, steps: list[ScriptStep]) -> None:
+        """Replace the random workload with a script, a fixed list of operations, if the experiment then still fails.
+
+        Later reductions can remove single operations from that list.
+        """
+        scripted = self.smallest.workload.model_copy(update={"script": steps, "rate": None})
+        smaller = self.smallest.model_copy(update={"workload": scripted})
         if self._fails(smaller):
-            self.lowered["workload.rate"] = _text(self.best.workload.rate), "a script"
-            self.best = smaller
+            self.lowered["workload.rate"] = ValueChange(_value_text(self.smallest.workload.rate), "a script")
+            self.smallest = smaller
 
     def _restore_default(self, path: KeyPath) -> None:
-        table = value_at(self.best, path[:-1])
+        table = value_at(self.smallest, path[:-1])
         field = type(table).model_fields[path[-1]]
         self._try_value(path, field.get_default())
 
@@ -105,32 +120,41 @@ class Reduction:
 
     def _remove_chunks(self, path: KeyPath) -> None:
         """Try to remove a whole list, then each half, each quarter, and so on down to single entries."""
-        size = len(value_at(self.best, path))
+        size = len(value_at(self.smallest, path))
         while size:
-            begin = 0
-            while begin < len(entries := value_at(self.best, path)):
-                chunk = entries[begin : begin + size]
-                remaining = entries[:begin] + entries[begin + size :]
-                smaller = with_value(self.best, path, remaining)
-                is_empty_script = path == SCRIPT and not remaining  # That would mean a generated workload.
+            start = 0
+            while start < len(entries := value_at(self.smallest, path)):
+                chunk = entries[start : start + size]
+                remaining = entries[:start] + entries[start + size :]
+                smaller = with_value(self.smallest, path, remaining)
+                is_empty_script = path == SCRIPT_PATH and not remaining  # That would mean a generated workload.
                 if not is_empty_script and self._fails(smaller):
-                    self.best = smaller
-                    self.removed.setdefault(str(path[-1]), []).extend(map(_text, chunk))
+                    self.smallest = smaller
+                    self.removed.setdefault(str(path[-1]), []).extend(map(_value_text, chunk))
                 else:
-                    begin += size
+                    start += size
             size //= 2
 
     def _lower(self, path: KeyPath, minimum: float) -> None:
-        """Try the smallest values first, then bisect between a passing and a failing value."""
-        value = value_at(self.best, path)
-        if isinstance(value, list | None) or _size(value) <= minimum:
+        """Lower a number as far as the experiment still fails: try the smallest values first, then bisect.
+
+        With 20 clients and a bug that needs 7, this tries 1, 2, 3 and 4, and then 12, 8, 6 and 7.
+        """
+        value = value_at(self.smallest, path)
+        if isinstance(value, list | None):  # `system.nodes` may be a list of names, and optional keys may be unset.
             return
-        failing, passing = _size(value), minimum
-        smallest = range(int(minimum), int(minimum) + MAX_LINEAR_TRIES) if isinstance(value, int) else (minimum,)
-        for candidate in smallest:
+        if _magnitude(value) <= minimum:
+            return
+
+        failing = _magnitude(value)
+        passing = minimum
+        tries = MAX_LINEAR_TRIES if isinstance(value, int) else 1
+        first_candidates = [minimum + step for step in range(tries)]
+        for candidate in first_candidates:
             if candidate < failing and self._try_value(path, _as_type_of(value, candidate)):
                 return
             passing = candidate
+
         while (middle := _midpoint(passing, failing, value)) is not None:
             if self._try_value(path, _as_type_of(value, middle)):
                 failing = middle
@@ -139,21 +163,19 @@ class Reduction:
 
     def _try_value(self, path: KeyPath, value: object) -> bool:
         """Set a key if the experiment still fails with the new value, and return whether it did."""
-        before = value_at(self.best, path)
+        before = value_at(self.smallest, path)
         if before is None or before == value:
             return False
-        smaller = with_value(self.best, path, value)
+        smaller = with_value(self.smallest, path, value)
         if not self._fails(smaller):
             return False
 
-        key = _key_text(path, self.best)
-        is_time = path in TIMES
-        if key in self.lowered:
-            original, _ = self.lowered[key]
-        else:
-            original = _text(before, is_time=is_time)
-        self.lowered[key] = original, _text(value, is_time=is_time)
-        self.best = smaller
+        key = _key_text(path, self.smallest)
+        is_time = path in KEYS_IN_SECONDS
+        earlier_change = self.lowered.get(key)
+        original = earlier_change.before if earlier_change else _value_text(before, is_time=is_time)
+        self.lowered[key] = ValueChange(original, _value_text(value, is_time=is_time))
+        self.smallest = smaller
         return True
 
 
@@ -174,21 +196,25 @@ def with_value(table: Any, path: KeyPath, value: Any) -> Any:
     return table.model_copy(update={step: with_value(getattr(table, step), rest, value)})
 
 
-def _size(value: Range | float) -> float:
+def _magnitude(value: Range | float) -> float:
+    """Return the number to bisect. For a range of random durations, that is its upper end."""
     return value.high if isinstance(value, Range) else float(value)
 
 
 def _as_type_of(value: Range | float, size: float) -> Range | float:
+    """Undo `_magnitude`: return `size` as an int, a float or a range of one value, whichever `value` is."""
     return Range(size, size) if isinstance(value, Range) else type(value)(size)
 
 
 def _midpoint(passing: float, failing: float, value: Range | float) -> float | None:
-    """Return the next value to try, or None if bisection is finished."""
+    """Return the next value to try, or None if bisection is finished. Only the type of `value` matters."""
     if isinstance(value, int):
         middle = (passing + failing) // 2
-        return middle if passing < middle < failing else None
-    middle = round((passing + failing) / 2, 3)
-    return middle if passing < middle < failing and failing > BISECTION_RATIO * passing else None
+    elif failing > BISECTION_RATIO * passing:
+        middle = round((passing + failing) / 2, 3)  # Whole milliseconds, for durations.
+    else:
+        return None
+    return middle if passing < middle < failing else None
 
 
 def _key_text(path: KeyPath, experiment: Experiment) -> str:
@@ -198,11 +224,11 @@ def _key_text(path: KeyPath, experiment: Experiment) -> str:
     return ".".join(map(str, path))
 
 
-def _text(value: Any, *, is_time: bool = False) -> str:
+def _value_text(value: Any, *, is_time: bool = False) -> str:
     if is_time and value is not None:
         return duration_text(value)
     if isinstance(value, Range):
         return duration_text(value.low) if value.low == value.high else f"{value.low:g}s to {value.high:g}s"
     if isinstance(value, Table):
-        return toml_value(as_written(value))
+        return short_toml_text(as_written(value))
     return "none" if value is None else str(value)

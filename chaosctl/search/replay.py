@@ -1,6 +1,7 @@
-"""Repeat a recorded simulation, and compare its files byte for byte.
+"""Repeat a recorded simulation, and compare its files byte for byte. This is `chaosctl replay`.
 
-A difference means that the code has changed, which run.json shows, or that the run is not deterministic.
+A simulation depends only on its experiment, its seed and the code. So a difference means that the code has changed,
+which the versions in run.json show, or that the run is not deterministic.
 """
 
 import json
@@ -12,14 +13,15 @@ from typing import Any
 
 from chaosctl.catalogue import load_workload, pattern_of
 from chaosctl.errors import BadInput
-from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, METRICS, RUN, read_run
+from chaosctl.history.folder import EVENTS_FILE, FAULTS_FILE, HISTORY_FILE, MESSAGES_FILE, METRICS_FILE, RUN_FILE
 from chaosctl.history.log_files import read_lines
+from chaosctl.history.stored_run import read_run
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.recorded import recorded_experiment
 
-COMPARED_FILES = (FAULTS, EVENTS, MESSAGES, HISTORY, METRICS)
-"""These files are a function of experiment, seed and code."""
+COMPARED_FILES = (FAULTS_FILE, EVENTS_FILE, MESSAGES_FILE, HISTORY_FILE, METRICS_FILE)
+"""The files that depend only on experiment, seed and code. If several diverge at the same time, the first one wins."""
 
 
 @dataclass(frozen=True)
@@ -48,49 +50,52 @@ class Replay:
 def replay(folder: Path) -> Replay:
     """Replay the run in `folder`. Raises BadInput unless it is a simulation."""
     run = read_run(folder)
-    about = run.about
-    if about.get("runtime") != "simulation":
-        raise BadInput(f"{folder}: ran on {about.get('runtime')}. Only simulations can be repeated.")
+    metadata = run.metadata
+    if metadata.get("runtime") != "simulation":
+        raise BadInput(f"{folder}: ran on {metadata.get('runtime')}. Only simulations can be repeated.")
     experiment = recorded_experiment(run)
     if experiment.system.pattern is None:
         raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
-    plan = make_plan(experiment, int(about["seed"]), pattern_of(experiment), load_workload)
+
+    plan = make_plan(experiment, int(metadata["seed"]), pattern_of(experiment), load_workload)
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
-        replayed = run_in_simulation(plan, Path(results)).folder
-        assert replayed is not None, "a run into a folder has one"
-        by_file = (_first_divergence(name, folder, replayed) for name in COMPARED_FILES)
+        replay_folder = run_in_simulation(plan, Path(results)).folder
+        assert replay_folder is not None, "a run into a folder has one"
+        by_file = (_first_divergence(name, folder, replay_folder) for name in COMPARED_FILES)
         divergences = [divergence for divergence in by_file if divergence is not None]
         if not divergences:
             return Replay(None, [])
-        first = min(divergences, key=lambda divergence: divergence.time_ns)
-        return Replay(first, _reasons(about, json.loads((replayed / RUN).read_bytes())))
+        # One difference causes more in other files, so the earliest in simulated time is closest to the cause.
+        earliest = min(divergences, key=lambda divergence: divergence.time_ns)
+        return Replay(earliest, _possible_causes(metadata, json.loads((replay_folder / RUN_FILE).read_bytes())))
 
 
 def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence | None:
     pairs = zip_longest(read_lines(recorded / name), read_lines(replayed / name), fillvalue=b"")
     for number, (old, new) in enumerate(pairs, 1):
         if old != new:
-            return Divergence(name, number, _text(old), _text(new))
+            return Divergence(name, number, _line_text(old), _line_text(new))
     return None
 
 
-def _text(line: bytes) -> str:
+def _line_text(line: bytes) -> str:
     return line.decode("utf-8", "backslashreplace").rstrip("\n") if line else "nothing more"
 
 
 def _time_of(text: str) -> float:
+    """Return the time of a JSON row in nanoseconds, or infinity if the line has none."""
     try:
         return float(json.loads(text)["time"])
     except (ValueError, KeyError, TypeError):
         return float("inf")
 
 
-def _reasons(recorded: dict[str, Any], now: dict[str, Any]) -> list[str]:
+def _possible_causes(recorded: dict[str, Any], replayed: dict[str, Any]) -> list[str]:
     """List the possible causes of a divergence, given the run.json of both runs."""
     reasons = []
     for section in ("versions", "machine"):
         recorded_values = recorded.get(section) or {}
-        for name, value in now[section].items():
+        for name, value in replayed[section].items():
             before = recorded_values.get(name, "unknown")
             if before != value:
                 reasons.append(f"{name}: was {before}, is now {value}")

@@ -1,8 +1,15 @@
 """Fault schedules for `explore`: where a fault can be placed, and how a worker runs one schedule.
 
-A place is one occurrence of a message, or of a named point in a node's code, like a failpoint in FreeBSD's fail(9) or
-etcd's gofail. At a point, the node can crash and restart quickly, crash and restart late, or stall. A message can be
-dropped, duplicated, delayed, or duplicated with a late copy. "Late" means after every timeout of the system.
+A fault site is one occurrence of a message, or of a named point in a node's code, like a failpoint in FreeBSD's fail(9)
+or etcd's gofail. A schedule puts one fault at each of a few sites:
+
+    drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1
+
+At a point, the node can crash and restart quickly, crash and restart late, or stall. A message can be dropped,
+duplicated, delayed, or duplicated with a late copy. "Late" means after every timeout of the system.
+
+`try_schedule` is the worker's job. It translates the schedule into ordinary `[[faults]]` tables, and simulates that
+experiment. On request it also lists the sites that the run reached, from which `explore` builds further schedules.
 """
 
 import time
@@ -10,7 +17,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Literal, NamedTuple, get_args
 
 from chaosctl.catalogue import catalogue, load_check, load_workload, pattern_of
 from chaosctl.errors import RunError
@@ -22,15 +29,17 @@ from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
 from chaosctl.history.event_types.runner import PointReached, Ready
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event, MessageRow
+from chaosctl.history.records import EventRow, MessageRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import Pattern
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import MAX_EXTENSIONS, extended, judge_in_simulation
+from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
 
-AT_POINT = ("crash", "crash-late", "stall")
+PointAction = Literal["crash", "crash-late", "stall"]
+MessageAction = Literal["drop", "duplicate", "delay", "duplicate-late"]
 
-TO_MESSAGE = ("drop", "duplicate", "delay", "duplicate-late")
+POINT_ACTIONS: tuple[PointAction, ...] = get_args(PointAction)
+MESSAGE_ACTIONS: tuple[MessageAction, ...] = get_args(MessageAction)
 
 LATE_FACTOR = 1.5
 """A late restart, stall or delay, as a multiple of the system's longest timeout."""
@@ -39,33 +48,45 @@ FAST_FACTOR = 0.2
 """A fast restart, as a multiple of the system's shortest timeout."""
 
 
-class Place(NamedTuple):
+class FaultSite(NamedTuple):
     """The `nth` time that `node` reaches the point `name`, or sends a message of that type to `dest`."""
 
     node: str
     name: str
     dest: str
+    """Empty for a point. None would keep sites from being sorted."""
     nth: int
 
     @property
-    def site(self) -> str:
-        """The place without its occurrence number. Reports have one row per site."""
-        return f"{self.name} {self.node}->{self.dest}" if self.dest else f"{self.node}/{self.name}"
+    def is_point(self) -> bool:
+        return not self.dest
+
+    @property
+    def location(self) -> str:
+        """The point or the type of message on its link, whatever the occurrence. Reports have a row for each."""
+        return f"{self.node}/{self.name}" if self.is_point else f"{self.name} {self.node}->{self.dest}"
 
     def __str__(self) -> str:
         """Return `n1/voter.vote:pre#1` or `prepare n1->n2#1`."""
-        return f"{self.site}#{self.nth}"
+        return f"{self.location}#{self.nth}"
+
+
+class ReachedSite(NamedTuple):
+    """A site, and when a run reached it."""
+
+    time_ns: int
+    site: FaultSite
 
 
 class PlacedFault(NamedTuple):
-    """One fault at one place. `what` is from AT_POINT or TO_MESSAGE. Kept small: workers receive thousands."""
+    """One fault at one site. Kept small: workers receive thousands."""
 
-    place: Place
-    what: str
+    site: FaultSite
+    action: PointAction | MessageAction
 
     def __str__(self) -> str:
         """Return the fault in words."""
-        return f"{self.what} at {self.place}" if not self.place.dest else f"{self.what} {self.place}"
+        return f"{self.action} at {self.site}" if self.site.is_point else f"{self.action} {self.site}"
 
 
 Schedule = tuple[PlacedFault, ...]
@@ -86,19 +107,19 @@ class FaultDurations(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Attempt:
-    """A worker's job: one schedule for the experiment `text`, which is TOML without faults."""
+class ScheduleJob:
+    """A worker's job: run one schedule in an experiment whose own faults have been removed."""
 
-    text: str
+    experiment_toml: str
     seed: int
-    schedule: tuple[PlacedFault, ...]
+    schedule: Schedule
     occurrences: int = 0
-    """How many occurrences of each site to report in `Outcome.places`."""
+    """How many occurrences of each point and message to report in `ScheduleResult.reached`. 0 makes a run faster."""
 
 
 @dataclass(frozen=True)
-class Outcome:
-    """The result of an attempt."""
+class ScheduleResult:
+    """The verdict of one schedule."""
 
     verdict: str
     why: str
@@ -106,44 +127,45 @@ class Outcome:
     """The names of the failed checks."""
     missed: bool = False
     """Whether one of the faults never started or had no effect."""
-    places: tuple[tuple[int, Place], ...] = ()
-    """The places that the run reached, each with its time in nanoseconds."""
+    reached: tuple[ReachedSite, ...] = ()
+    """The sites at which this run could have had one more fault, in time order."""
     cpu_s: float = 0.0
     is_suspected: bool = False
-    extended: Experiment | None = None
-    """The experiment that gave the verdict, if it needed more time than the file allows."""
+    """Whether a check found something wrong that the run could not prove."""
+    extended_experiment: Experiment | None = None
+    """If the run was too short for a verdict and had to be repeated with more time, that longer experiment."""
 
 
-def try_schedule(attempt: Attempt) -> Outcome:
-    """Simulate an attempt in memory. Only the verdict matters, so no metrics are computed."""
+def try_schedule(job: ScheduleJob) -> ScheduleResult:
+    """Simulate a schedule in memory. Only the verdict matters, so no metrics are computed."""
     started = time.process_time()
-    experiment, pattern, durations = prepared(attempt.text)
-    faulty = scheduled(experiment, attempt.schedule, durations)
-    plan = plan_of(faulty, attempt.seed, pattern)
-    needs_places = attempt.occurrences > 0
-    needs_messages = needs_places or any("messages" in load_check(name).needs for name in plan.check_names)
+    experiment, pattern, durations = parse_once(job.experiment_toml)
+    faulty = with_schedule(experiment, job.schedule, durations)
+    plan = plan_of(faulty, job.seed, pattern)
+    needs_sites = job.occurrences > 0
+    needs_messages = needs_sites or any("messages" in load_check(name).needs for name in plan.check_names)
 
     try:
-        recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_places)
+        recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)
         # A run may end before the system could recover. Only a longer run shows whether it would have.
         for _ in range(MAX_EXTENSIONS):
-            longer = extended(plan, verdict)
+            longer = extend_plan(plan, verdict)
             if longer is None:
                 break
             plan = longer
             _, verdict = judge_in_simulation(plan, messages_wanted=needs_messages)
     except RunError as error:
-        return Outcome("unknown", str(error))
+        return ScheduleResult("unknown", str(error), is_suspected=True)  # The fault may have caused the error.
 
-    placed_faults = len(faulty.faults) - len(operator_commands(faulty))
-    return Outcome(
+    placed_fault_count = len(faulty.faults) - len(operator_commands(faulty))
+    return ScheduleResult(
         verdict=verdict.verdict,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
-        extended=None if plan.experiment is faulty else plan.experiment,
+        extended_experiment=None if plan.experiment is faulty else plan.experiment,
         violated=tuple(name for name, check in verdict.checks.items() if check.valid == "fail"),
-        missed=_count_effective_faults(recording) < placed_faults,
-        places=tuple(places_of(recording, attempt.occurrences)) if needs_places else (),
+        missed=_count_effective_faults(recording) < placed_fault_count,
+        reached=tuple(reached_sites(recording, job.occurrences)) if needs_sites else (),
         cpu_s=time.process_time() - started,
     )
 
@@ -153,44 +175,47 @@ def plan_of(experiment: Experiment, seed: int, pattern: Pattern | None) -> Plan:
 
 
 @lru_cache(maxsize=8)
-def prepared(text: str) -> tuple[Experiment, Pattern | None, FaultDurations]:
+def parse_once(experiment_toml: str) -> tuple[Experiment, Pattern | None, FaultDurations]:
     """Parse an experiment once per worker, and return it with its pattern and fault durations."""
-    experiment = load(text, catalogue())
+    experiment = load(experiment_toml, catalogue())
     pattern = pattern_of(experiment)
     return experiment, pattern, FaultDurations.of(experiment, pattern)
 
 
-def faults_at(place: Place) -> list[PlacedFault]:
-    """Return every single fault at a place."""
-    return [PlacedFault(place, what) for what in (TO_MESSAGE if place.dest else AT_POINT)]
+def faults_at(site: FaultSite) -> list[PlacedFault]:
+    """Return every single fault at a site."""
+    actions = POINT_ACTIONS if site.is_point else MESSAGE_ACTIONS
+    return [PlacedFault(site, action) for action in actions]
 
 
-def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]:
-    """Return (time in ns, place) for the first `occurrences` of each site, in time order.
+def reached_sites(recording: Recording, occurrences: int) -> list[ReachedSite]:
+    """Return the first `occurrences` of each point and message, in time order.
 
-    Only places during the workload count, because no fault is active before or after it.
+    Faults can be active only from time 0, when the workload starts, until `load_end_ns`. Other sites are left out.
     """
     end_ns = recording.info.load_end_ns
-    reached_ns: dict[Place, int] = {}
-    for time_ns, place in (*_points(list(recording.events)), *_messages(recording.messages())):
-        reached_ns.setdefault(place, time_ns)  # A point that stalls is recorded twice.
-    counts: Counter[str] = Counter()
-    places = []
-    for place, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
-        if 0 <= time_ns < end_ns and counts[place.site] < occurrences:
-            counts[place.site] += 1
-            places.append((time_ns, place))
-    return places
+    reached_ns: dict[FaultSite, int] = {}
+    for time_ns, site in (*_point_sites(list(recording.events)), *_message_sites(recording.messages())):
+        if site not in reached_ns:  # A point at which the node stalls is recorded twice. We keep the first time.
+            reached_ns[site] = time_ns
+
+    counts_by_location: Counter[str] = Counter()
+    sites = []
+    for site, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
+        if 0 <= time_ns < end_ns and counts_by_location[site.location] < occurrences:
+            counts_by_location[site.location] += 1
+            sites.append(ReachedSite(time_ns, site))
+    return sites
 
 
 @lru_cache(maxsize=4096)  # Each fault recurs in many pairs.
-def faults_of(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
+def fault_tables(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
     """Translate a placed fault into `[[faults]]` tables. A late duplicate needs two: a delay and a duplicate."""
-    place = fault.place
-    fast, late = _fixed(durations.fast), _fixed(durations.late)
+    site = fault.site
+    fast, late = _exactly(durations.fast), _exactly(durations.late)
     tables: dict[str, tuple[FaultTable, ...]]
-    if place.dest:
-        message = Match(message=place.name, source=place.node, dest=place.dest, nth=place.nth)
+    if not site.is_point:
+        message = Match(message=site.name, source=site.node, dest=site.dest, nth=site.nth)
         tables = {
             "drop": (Loss(match=message),),
             "duplicate": (Duplicate(match=message),),
@@ -198,23 +223,27 @@ def faults_of(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable
             "duplicate-late": (Delay(match=message, amount=late), Duplicate(match=message)),
         }
     else:
-        point = When(point=f"{place.node}/{place.name}", nth=place.nth)
+        point = When(point=f"{site.node}/{site.name}", nth=site.nth)
         tables = {
             "crash": (Crash(when=point, restart_after=fast),),
             "crash-late": (Crash(when=point, restart_after=late),),
             "stall": (Stall(when=point, duration=late),),
         }
-    return tables[fault.what]
+    return tables[fault.action]
 
 
-def scheduled(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
+def with_schedule(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
     """Return the experiment with its faults replaced by a schedule. Operator commands stay."""
-    tables = [table for fault in schedule for table in faults_of(fault, durations)]
+    tables = [table for fault in schedule for table in fault_tables(fault, durations)]
     return experiment.model_copy(update={"faults": [*operator_commands(experiment), *tables]})
 
 
 def operator_commands(experiment: Experiment) -> list[FaultTable]:
-    """Return the operator commands. Although listed as faults, they are requests, like the workload."""
+    """Return the operator commands, such as one that promotes a standby.
+
+    A file lists them under `[[faults]]`. But they ask the system to do something, as the workload does, so every
+    schedule keeps them.
+    """
     return [fault for fault in experiment.faults if isinstance(fault, Operator)]
 
 
@@ -226,7 +255,7 @@ def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations
 
 
 def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:
-    match fault.what:
+    match fault.action:
         case "drop" | "duplicate":
             return str(fault)
         case "crash":
@@ -235,33 +264,34 @@ def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:
             return f"{fault} ({duration_text(durations.late)})"
 
 
-def _fixed(seconds: float) -> Range:
+def _exactly(seconds: float) -> Range:
     return Range(seconds, seconds)
 
 
-def _points(events: Sequence[Event]) -> Iterator[tuple[int, Place]]:
+def _point_sites(events: Sequence[EventRow]) -> Iterator[ReachedSite]:
     """Yield the points that were reached after every node had been ready for the first time."""
     last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
     for event in events[last_start + 1 :]:
         if event.event == PointReached.event_name() and event.role == RUNNER:
             reached = PointReached.from_row(event)
-            yield reached.time, Place(reached.node, reached.point, "", reached.nth)
+            yield ReachedSite(reached.time, FaultSite(reached.node, reached.point, dest="", nth=reached.nth))
 
 
-def _is_first_start(event: Event) -> bool:
+def _is_first_start(event: EventRow) -> bool:
+    """Return whether a node reports that it is ready, and has not been restarted. `incarnation` counts restarts."""
     return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
 
 
-def _messages(rows: Iterator[MessageRow]) -> Iterator[tuple[int, Place]]:
+def _message_sites(rows: Iterator[MessageRow]) -> Iterator[ReachedSite]:
     """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
     counts: Counter[tuple[str, str, str]] = Counter()
     for row in rows:
         if row.status == "sent" and row.time >= 0 and row.process != row.dest:
             counts[row.process, row.dest, row.type] += 1
             nth = counts[row.process, row.dest, row.type]
-            yield row.time, Place(row.process, row.type, row.dest, nth)
+            yield ReachedSite(row.time, FaultSite(row.process, row.type, row.dest, nth))
 
 
 def _count_effective_faults(recording: Recording) -> int:
-    """Count the placed faults that had an effect. Each occurs at most once."""
+    """Count the placed faults that affected a node or a message. Each logs at most one "healed" row, when it ends."""
     return sum(1 for row in recording.faults if row.phase == "healed" and row.touched and row.kind != "operator")

@@ -16,18 +16,19 @@ from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.errors import BadInput, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.model import Experiment, Step
-from chaosctl.history.folder import below, safe_name, write_text
+from chaosctl.experiment.model import Experiment, ScriptStep
+from chaosctl.history.folder import safe_join, safe_name, write_text
 from chaosctl.history.records import Operation
 from chaosctl.history.search_documents import ShrinkDocument
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import judge_in_simulation, run_slow_enough, simulate_to_verdict
-from chaosctl.search.reduction import Reduction
+from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
+from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.search.reduction import Reduction, ValueChange
 
-ATTEMPTS = 3
+RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
 
-CONFIRMATIONS = 5
+CONFIRMATION_RUNS = 5
 """Runs of a real system for the final experiment."""
 
 
@@ -40,8 +41,8 @@ class Budget:
 
 
 @dataclass
-class Shrunk:
-    """The smallest failing experiment so far. `removed` and `lowered` are as in `Reduction`."""
+class ShrinkResult:
+    """The smallest failing experiment so far."""
 
     experiment: Experiment
     violated: frozenset[str]
@@ -50,8 +51,11 @@ class Shrunk:
     runs: int = 1
     wall_s: float = 0.0
     removed: dict[str, list[str]] = field(default_factory=dict)
-    lowered: dict[str, tuple[str, str]] = field(default_factory=dict)
+    """The entries that each list has lost, by the name of the list."""
+    lowered: dict[str, ValueChange] = field(default_factory=dict)
+    """The original and the final value of each key that has changed."""
     is_cut_short: bool = False
+    """Whether the budget or Ctrl-C ended the search, so that a smaller experiment may exist."""
     confirmed: int | None = None
     """How many of the confirmation runs failed in the same way. None in simulation."""
 
@@ -62,39 +66,38 @@ class Shrunk:
 
 
 def shrink(
-    experiment: Experiment, seed: int, budget: Budget, progress: Callable[[Shrunk], None] = lambda _: None
-) -> Shrunk:
+    experiment: Experiment, seed: int, budget: Budget, progress: Callable[[ShrinkResult], None] = lambda _: None
+) -> ShrinkResult:
     """Return the smallest failing experiment found. Raises BadInput if the original does not fail with `seed`."""
     return _Shrinker(experiment.model_copy(update={"seed": seed}), budget, progress).run()
 
 
-def write_file(shrunk: Shrunk, results: Path) -> Path:
+def write_file(result: ShrinkResult, results: Path) -> Path:
     """Write the shrunk experiment below `results`, and return its path."""
-    experiment = shrunk.experiment
-    folder = below(results, safe_name(experiment.name), "shrink")
+    experiment = result.experiment
+    folder = safe_join(results, safe_name(experiment.name), "shrink")
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"seed-{experiment.seed}.toml"
-    why = shrunk.why.removesuffix(".")
-    description = (
-        f"Found by shrink: the smallest experiment that still fails {', '.join(sorted(shrunk.violated))}. {why}."
-    )
+    checks = ", ".join(sorted(result.violated))
+    why = result.why.removesuffix(".")
+    description = f"Found by shrink: the smallest experiment that still fails {checks}. {why}."
     write_text(path, dump(experiment.model_copy(update={"description": description})))
     return path
 
 
-def as_document(shrunk: Shrunk, path: Path) -> ShrinkDocument:
+def as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
     """Return the document that `shrink --json` prints."""
     return {
-        "experiment": shrunk.experiment.name,
-        "seed": shrunk.experiment.seed or 0,
-        "violates": sorted(shrunk.violated),
-        "why": shrunk.why,
-        "runs": shrunk.runs,
-        "wall_s": shrunk.wall_s,
-        "is_cut_short": shrunk.is_cut_short,
-        "confirmed": None if shrunk.confirmed is None else {"failed": shrunk.confirmed, "runs": CONFIRMATIONS},
-        "removed": shrunk.removed,
-        "lowered": {place: {"before": before, "after": after} for place, (before, after) in shrunk.lowered.items()},
+        "experiment": result.experiment.name,
+        "seed": result.experiment.seed or 0,
+        "violates": sorted(result.violated),
+        "why": result.why,
+        "runs": result.runs,
+        "wall_s": result.wall_s,
+        "is_cut_short": result.is_cut_short,
+        "confirmed": None if result.confirmed is None else {"failed": result.confirmed, "runs": CONFIRMATION_RUNS},
+        "removed": result.removed,
+        "lowered": {key: {"before": before, "after": after} for key, (before, after) in result.lowered.items()},
         "file": str(path),
     }
 
@@ -103,95 +106,108 @@ class _BudgetSpentError(Exception):
     """Stops the reduction when the budget is used up."""
 
 
-class _Outcome(NamedTuple):
+class _RunSummary(NamedTuple):
     """One run: the failed checks and metrics, the verdict's reason, and the workload as script steps."""
 
     violated: frozenset[str]
     why: str
-    steps: list[Step]
+    steps: list[ScriptStep]
 
 
 class _Shrinker:
     """Runs the proposals of a `Reduction` within a budget. Creating it reproduces the original failure."""
 
-    def __init__(self, experiment: Experiment, budget: Budget, progress: Callable[[Shrunk], None]) -> None:
+    def __init__(self, experiment: Experiment, budget: Budget, progress: Callable[[ShrinkResult], None]) -> None:
         self._started = time.perf_counter()
         self._budget = budget
         self._progress = progress
-        self._is_real_system = experiment.system.is_yours
+        self._is_real_system = experiment.system.is_external
         self._run_plan = _run_on_processes if self._is_real_system else _simulate
-        self._attempts = ATTEMPTS if self._is_real_system else 1
-        self._shrunk = self._reproduce(experiment)
+        self._runs_per_proposal = RUNS_PER_PROPOSAL if self._is_real_system else 1
+        self._result = self._reproduce(experiment)
 
-    def run(self) -> Shrunk:
-        shrunk = self._shrunk
-        reduction = Reduction(shrunk.experiment, self._still_fails)
+    def run(self) -> ShrinkResult:
+        result = self._result
+        reduction = Reduction(result.experiment, self._still_fails)
         try:
-            while reduction.once():
-                if not self._is_real_system and not reduction.best.workload.script:
-                    # As a script, the random workload can shrink operation by operation.
-                    reduction.script(_simulate(_plan(reduction.best)).steps)
+            while reduction.reduce_once():
+                if not self._is_real_system and not reduction.smallest.workload.script:
+                    # Replace the random workload with a script, a fixed list of the operations that it has sent.
+                    # The next round can then remove these operations one by one.
+                    reduction.try_script(_simulate(_plan(reduction.smallest)).steps)
         except (_BudgetSpentError, KeyboardInterrupt):
-            shrunk.is_cut_short = True
+            result.is_cut_short = True
 
-        shrunk.experiment = reduction.best
-        shrunk.removed = reduction.removed
-        shrunk.lowered = reduction.lowered
+        result.experiment = reduction.smallest
+        result.removed = reduction.removed
+        result.lowered = reduction.lowered
         self._confirm()
-        return shrunk
+        return result
 
-    def _reproduce(self, experiment: Experiment) -> Shrunk:
+    def _reproduce(self, experiment: Experiment) -> ShrinkResult:
+        """Run the original experiment until it fails, and return it as the first result. Raises BadInput otherwise."""
         plan = _plan(experiment)
         if not self._is_real_system:
-            plan = simulate_to_verdict(plan, None).plan  # A verdict may need more time than the file allows.
-        for _ in range(self._attempts):
-            outcome = self._run_plan(plan)
-            if outcome.violated:
-                return Shrunk(_starting_point(plan, outcome.violated), outcome.violated, outcome.why)
-        where = f"in {self._attempts} runs" if self._is_real_system else "in simulation"
-        raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {outcome.why}")
+            # A run may end too early to prove a failure, such as replicas that never agree again.
+            # `simulate_to_verdict` then extends it, and we shrink that longer plan.
+            plan = simulate_to_verdict(plan, None).plan
+        for _ in range(self._runs_per_proposal):
+            summary = self._run_plan(plan)
+            if summary.violated:
+                return ShrinkResult(_starting_point(plan, summary.violated), summary.violated, summary.why)
+        where = f"in {self._runs_per_proposal} runs" if self._is_real_system else "in simulation"
+        raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {summary.why}")
 
     def _still_fails(self, proposal: Experiment) -> bool:
-        """Return whether a proposal is valid, and fails like the original in a majority of its attempts."""
+        """Return whether a proposal is valid, and fails like the original in a majority of its runs."""
         try:
+            # `Reduction` edits the model without validation. Writing it as TOML and loading it validates it.
             plan = _plan(load(dump(proposal), catalogue()))
         except BadInput:
             return False
-        majority = self._attempts // 2 + 1
+        majority = self._runs_per_proposal // 2 + 1
         failures = passes = 0
         while max(failures, passes) < majority:
-            if self._shrunk.violated <= self._run_within_budget(plan).violated:
+            if self._fails_like_original(self._run_within_budget(plan)):
                 failures += 1
             else:
                 passes += 1
         return failures == majority
 
-    def _run_within_budget(self, plan: Plan) -> _Outcome:
-        shrunk = self._shrunk
-        shrunk.wall_s = time.perf_counter() - self._started
-        if shrunk.runs >= self._budget.runs or shrunk.wall_s > self._budget.seconds:
+    def _fails_like_original(self, summary: _RunSummary) -> bool:
+        """Return whether a run failed everything that the original failed. It may fail more."""
+        return self._result.violated <= summary.violated
+
+    def _run_within_budget(self, plan: Plan) -> _RunSummary:
+        result = self._result
+        result.wall_s = time.perf_counter() - self._started
+        if result.runs >= self._budget.runs or result.wall_s > self._budget.seconds:
             raise _BudgetSpentError
-        shrunk.runs += 1
-        self._progress(shrunk)
+        result.runs += 1
+        self._progress(result)
         return self._run_plan(plan)
 
     def _confirm(self) -> None:
         """Run the final experiment again, to record why and how often it fails."""
-        shrunk = self._shrunk
-        runs = CONFIRMATIONS if self._is_real_system else 1
-        outcomes = [self._run_plan(_plan(shrunk.experiment)) for _ in range(runs)]
-        failures = [outcome for outcome in outcomes if shrunk.violated <= outcome.violated]
+        result = self._result
+        runs = CONFIRMATION_RUNS if self._is_real_system else 1
+        summaries = [self._run_plan(_plan(result.experiment)) for _ in range(runs)]
+        failures = [summary for summary in summaries if self._fails_like_original(summary)]
         if failures:
-            shrunk.why = failures[0].why
-        shrunk.confirmed = len(failures) if self._is_real_system else None
+            result.why = failures[0].why
+        result.confirmed = len(failures) if self._is_real_system else None
 
 
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
-    """Make the grace period explicit so that it can shrink, and drop the thresholds that were met."""
+    """Return the experiment with which shrinking begins.
+
+    The grace period is how long the workload continues after the faults. Most files leave it to a default, but only a
+    value in the experiment can shrink, so we write it in. Thresholds that were met are no part of the failure, and go.
+    """
     expect = plan.experiment.expect
     thresholds = [threshold for threshold in expect.thresholds if threshold.metric in violated]
-    kept = expect.model_copy(update={"thresholds": thresholds})
-    return plan.experiment.model_copy(update={"grace": plan.grace, "expect": kept})
+    reduced_expect = expect.model_copy(update={"thresholds": thresholds})
+    return plan.experiment.model_copy(update={"grace": plan.grace, "expect": reduced_expect})
 
 
 def _plan(experiment: Experiment) -> Plan:
@@ -199,28 +215,30 @@ def _plan(experiment: Experiment) -> Plan:
     return make_plan(experiment, experiment.seed or 0, pattern, load_workload)
 
 
-def _simulate(plan: Plan) -> _Outcome:
+def _simulate(plan: Plan) -> _RunSummary:
+    """Run a plan in memory, and turn the operations that its clients sent into script steps."""
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=True)
     except RunError as error:
-        return _Outcome(frozenset(), str(error), [])
+        return _RunSummary(violated=frozenset(), why=str(error), steps=[])
+    # Skip the final reads, with which the runner inspects the end state, and what was sent after the faults had ended.
     invocations = [row for row in recording.operations if row.type == "invoke" and not row.final]
     end_ns = recording.info.load_end_ns
-    steps = [_step(row) for row in invocations if row.time < end_ns]
-    return _Outcome(frozenset(verdict.violated), verdict.why, steps)
+    steps = [_script_step(row) for row in invocations if row.time < end_ns]
+    return _RunSummary(frozenset(verdict.violated), verdict.why, steps)
 
 
-def _run_on_processes(plan: Plan) -> _Outcome:
+def _run_on_processes(plan: Plan) -> _RunSummary:
     """Run a plan on processes in a temporary folder. Its operations are not repeatable, so it gives no steps."""
     with TemporaryDirectory() as folder:
         try:
-            finished = run_slow_enough(plan, Path(folder))
+            run = run_slow_enough(plan, Path(folder))
         except RunError as error:
-            return _Outcome(frozenset(), str(error), [])
-    if finished.interrupted:
+            return _RunSummary(violated=frozenset(), why=str(error), steps=[])
+    if run.interrupted:
         raise KeyboardInterrupt
-    return _Outcome(frozenset(finished.verdict.violated), finished.verdict.why, [])
+    return _RunSummary(frozenset(run.verdict.violated), run.verdict.why, steps=[])
 
 
-def _step(row: Operation) -> Step:
-    return Step.model_validate({"at": f"{row.time}ns", "node": row.node, "f": row.f, "value": row.value})
+def _script_step(row: Operation) -> ScriptStep:
+    return ScriptStep.model_validate({"at": f"{row.time}ns", "node": row.node, "f": row.f, "value": row.value})

@@ -2,6 +2,7 @@
 
 Two runs with the same seed have the same workload and the same faults, so samples are compared in pairs, seed by seed.
 Comparisons and baselines both use `is_significantly_higher` to decide whether a metric got worse.
+Sweeps use the two `failure_rate` functions to say how often a system fails.
 """
 
 import math
@@ -11,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache
 from statistics import NormalDist, median
 
-from chaosctl.node.seeds import stream
+from chaosctl.node.seeds import random_stream
 
 Sample = Mapping[int, float]
 """The values of one metric, by seed."""
@@ -20,13 +21,19 @@ ALPHA = 0.05
 """The significance level. All intervals have a confidence of 95 %."""
 
 MIN_SIGNED_RANK_SEEDS = 6
-"""With fewer seeds, a two-sided signed-rank test cannot reach ALPHA."""
+"""With fewer seeds, a two-sided signed-rank test cannot reach ALPHA.
+
+Even if all of 5 pairs differ in the same direction, the p-value is 2 / 2**5 = 0.0625.
+"""
 
 MAX_EXACT_PAIRS = 50
 """The exact signed-rank distribution takes cubic time. Larger samples use the normal approximation."""
 
 MIN_BOOTSTRAP_SEEDS = 5
 RESAMPLES = 400
+
+BISECTION_STEPS = 30
+"""Enough for nine digits of a rate."""
 
 
 def is_significantly_higher(sample: Sample, reference: Sample, alpha: float) -> bool:
@@ -50,21 +57,33 @@ def signed_rank_p_value(differences: Iterable[float]) -> float:
     """
     nonzero = [difference for difference in differences if difference]
     sizes = sorted(map(abs, nonzero))
-    # Ties share their mean rank. Doubling all ranks keeps them integers.
+    # Equal sizes share their mean rank: the sizes 3, 5, 5 have the ranks 1, 2.5, 2.5. We double all ranks, to 2, 5, 5,
+    # so that their sums are exact integers. A doubled rank is the first plus the last position of its size, from 1.
     rank_of = {size: bisect_left(sizes, size) + bisect_right(sizes, size) + 1 for size in sizes}
     ranks = [rank_of[size] for size in sizes]
     observed = sum(rank_of[difference] for difference in nonzero if difference > 0)
 
-    # If only chance is at work, each rank is in that sum with a probability of 1/2.
     if len(ranks) > MAX_EXACT_PAIRS:
-        rank_sum = NormalDist(mu=sum(ranks) / 2, sigma=math.hypot(*ranks) / 2)
-        continuity_correction = min(ranks) / 2
-        return 1 - rank_sum.cdf(observed - continuity_correction)
+        return _approximate_chance_of_sum(ranks, at_least=observed)
+    return _exact_chance_of_sum(ranks, at_least=observed)
 
-    ways = Counter({0: 1})  # For each rank sum, the number of sign assignments that give it.
-    for rank in ranks:
-        ways += Counter({total + rank: count for total, count in ways.items()})
-    return sum(count for total, count in ways.items() if total >= observed) / 2.0 ** len(ranks)
+
+def _exact_chance_of_sum(ranks: list[int], at_least: int) -> float:
+    """Return the probability that a random subset of the ranks has at least this sum.
+
+    If only chance is at work, each difference is positive with a probability of 1/2. So all subsets are equally likely.
+    """
+    subsets_by_sum = Counter({0: 1})
+    for rank in ranks:  # Each subset so far stays as it is, and also gives a new one with this rank.
+        subsets_by_sum += Counter({total + rank: count for total, count in subsets_by_sum.items()})
+    return sum(count for total, count in subsets_by_sum.items() if total >= at_least) / 2.0 ** len(ranks)
+
+
+def _approximate_chance_of_sum(ranks: list[int], at_least: int) -> float:
+    """Approximate `_exact_chance_of_sum` with a normal distribution of the same mean and variance."""
+    rank_sum = NormalDist(mu=sum(ranks) / 2, sigma=math.hypot(*ranks) / 2)
+    continuity_correction = min(ranks) / 2  # Real sums move in steps, so the tail begins half a step earlier.
+    return 1 - rank_sum.cdf(at_least - continuity_correction)
 
 
 def bootstrap_interval(reference: Sample, sample: Sample) -> tuple[float, float] | None:
@@ -91,6 +110,7 @@ def bootstrap_interval(reference: Sample, sample: Sample) -> tuple[float, float]
 
 def failure_rate_bound(passes: int) -> float:
     """Return the upper confidence bound of a failure rate after `passes` runs without a failure: about 3 / passes."""
+    # This solves (1 - rate) ** passes = ALPHA. At any higher rate, so many passes in a row would be too unlikely.
     return -math.expm1(math.log(ALPHA) / passes)
 
 
@@ -99,6 +119,7 @@ def failure_rate_interval(failures: int, runs: int) -> tuple[float, float]:
 
     C. J. Clopper, E. S. Pearson, "The Use of Confidence or Fiducial Limits" (1934).
     """
+    # Below `low`, at least this many failures would be too unlikely. Above `high`, at most this many would be.
     low = _lowest_rate(lambda rate: 1 - _binomial_cdf(failures - 1, runs, rate) > ALPHA / 2)
     high = _lowest_rate(lambda rate: _binomial_cdf(failures, runs, rate) < ALPHA / 2)
     return low, high
@@ -107,7 +128,7 @@ def failure_rate_interval(failures: int, runs: int) -> tuple[float, float]:
 @lru_cache(maxsize=64)
 def _resamples(size: int) -> tuple[tuple[int, ...], ...]:
     """Draw indexes with replacement. The seed is fixed, so the same samples always give the same interval."""
-    random = stream(0, f"bootstrap/{size}")
+    random = random_stream(0, f"bootstrap/{size}")
     return tuple(tuple(random.choices(range(size), k=size)) for _ in range(RESAMPLES))
 
 
@@ -124,9 +145,9 @@ def _binomial_pmf(failures: int, runs: int, rate: float) -> float:
 
 
 def _lowest_rate(condition: Callable[[float], bool]) -> float:
-    """Find, to nine digits, the rate at which a monotonic condition becomes true. Return 1 if it never does."""
+    """Find the rate at which a monotonic condition becomes true. Return 1 if it never does."""
     low, high = 0.0, 1.0
-    for _ in range(30):
+    for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
         if condition(middle):
             high = middle

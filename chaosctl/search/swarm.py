@@ -1,10 +1,15 @@
 """Swarm testing: each seed draws its own faults from those of an experiment, and a value of each key in `[swarm]`.
 
-Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find what runs with all of them hide. Most
-bugs need few faults, but these must fit together. So a seed may keep two faults or half of them. They may begin one
-soon after another and hit the same node. A repeated fault may begin again only after the system has recovered. A crash
-or a stall may come between two steps of a node, and a fault of messages may affect one type of message, or one node,
-completely.
+Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find bugs that runs with all of them hide.
+Most bugs need few faults, but these must fit together. So the draws are biased, each by one of the constants below:
+
+- A seed keeps only a few of the faults.
+- They often begin soon after one another, and hit the same node.
+- A repeated fault often begins again just after it has ended, while the system recovers.
+- A crash often comes at a *point*, a named step in a node's code, such as the one between a sync and a reply.
+- A link fault often hits every message of one type or node.
+
+The faults are drawn from one random stream. If you add, remove or reorder a draw, every seed gets other faults.
 """
 
 from collections.abc import Iterator, Sequence
@@ -21,57 +26,62 @@ from chaosctl.experiment.values import Range, toml_text
 from chaosctl.faults.link_faults import Delay, LinkFault
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.points import EVERY_POINT
-from chaosctl.node.seeds import stream
+from chaosctl.node.seeds import random_stream
 from chaosctl.node.vocabulary import message_types
 
 FieldChanges = dict[str, object]
 """New values for the fields of a fault, by field name."""
 
+# Each seed picks one of these as its probability of keeping a fault. Faults without a start time always stay.
 KEEP_PROBABILITIES = (0.15, 0.3, 0.5)
-"""Each seed picks one of these as its probability of keeping a fault. Faults without a start time always stay."""
 
+# Operator commands, such as promoting a standby, are kept more often. They ask the system to do something, and a seed
+# without them would not test that.
 P_KEEP_OPERATOR = 0.75
-"""Operator commands are kept more often, because they are requests to the system."""
 
+# Faults start between the file's first fault and this share of the workload's duration.
 MAX_START_SHARE = 0.8
-"""Faults start between the file's first fault and this share of the workload's duration."""
 
-P_CLUSTERED, MEAN_CLUSTER_OFFSET_S = 0.5, 0.05
-"""A fault may start shortly after a moment that all faults of the seed share."""
+# A fault may start shortly after a moment that all faults of the seed share.
+P_CLUSTERED = 0.5
+MEAN_CLUSTER_OFFSET_S = 0.05
 
+# All faults with a random target may hit the same node.
 P_SAME_NODE = 0.5
-"""All faults with a random target may hit the same node."""
 
-P_REPEAT_AFTER_END, MEAN_REPEAT_GAP_S = 0.5, 0.1
-"""A repeated fault may start again shortly after its previous occurrence ends."""
+# A repeated fault may start again shortly after its previous occurrence ends.
+P_REPEAT_AFTER_END = 0.5
+MEAN_REPEAT_GAP_S = 0.1
 
-P_CRASH_AT_POINT, MAX_POINTS_AHEAD = 0.5, 20
-"""A crash may wait for one of its node's next points, such as the one between a sync and a reply."""
+# A crash may wait for one of its node's next points, such as the one between a sync and a reply.
+P_CRASH_AT_POINT = 0.5
+MAX_POINTS_AHEAD = 20
 
+# A link fault may affect every message of one type or node, instead of a share of all messages.
 P_NARROW = 0.5
-"""A link fault may affect every message of one type or node, instead of a share of all messages."""
 
+# The longest delay of a narrowed fault: from a few round trips to more than most timeouts.
 NARROW_DELAY_S = Range(0.01, 0.6)
-"""The longest delay of a narrowed fault: from a few round trips to more than most timeouts."""
 
+# Durations are scaled up or down by at most this factor, to fall on both sides of the system's timeouts.
 MAX_TIME_FACTOR = 4.0
-"""Durations are scaled up or down by at most this factor, to fall on both sides of the system's timeouts."""
 
+# Other numbers, such as probabilities, are only scaled down, so that they stay valid.
 MAX_WEAKENING_FACTOR = 2.0
-"""Other numbers, such as probabilities, are only scaled down, so that they stay valid."""
 
 
-def swarmed(experiment: Experiment, seed: int) -> Experiment:
+def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with this seed's faults. Thresholds are dropped: they describe the original faults."""
     if experiment.swarm:
         experiment = _choose_values(experiment, seed)
-    faults = list(_draw_faults(experiment, stream(seed, "swarm")))
+    faults = list(_draw_faults(experiment, random_stream(seed, "swarm")))
     expect = experiment.expect.model_copy(update={"thresholds": []})
+    # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
     return experiment.model_copy(update={"faults": faults, "expect": expect, "stepwise": False})
 
 
 @lru_cache(maxsize=64)
-def loaded(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
+def load_cached(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
     """Return an experiment from its text. A search needs the same ones again for each seed."""
     return load(text, catalogue(), overrides=overrides)
 
@@ -79,45 +89,49 @@ def loaded(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
 def _choose_values(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with one value for each key that [swarm] lists.
 
-    Each value works alone, but perhaps not with those before it. Then its key keeps the value of the file.
+    Each listed value is valid alone, but two of them may contradict each other. Then we apply the choices one by one,
+    and skip each that makes the experiment invalid. The key of a skipped choice keeps the value from the file.
     """
-    random = stream(seed, "swarm-keys")
+    random = random_stream(seed, "swarm-keys")
     choices = [f"{key}={toml_text(random.choice(values))}" for key, values in experiment.swarm.items()]
     text = dump(experiment.model_copy(update={"swarm": {}}))
     with suppress(BadInput):
-        return loaded(text, tuple(choices))
-    kept: tuple[str, ...] = ()
+        return load_cached(text, tuple(choices))
+
+    compatible: tuple[str, ...] = ()
     for choice in choices:
         with suppress(BadInput):
-            loaded(text, (*kept, choice))
-            kept = (*kept, choice)
-    return loaded(text, kept)
+            load_cached(text, (*compatible, choice))
+            compatible = (*compatible, choice)
+    return load_cached(text, compatible)
 
 
 def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
     """Yield some of the experiment's faults, each with a new strength, target and start."""
-    kept = _choose_faults(experiment.faults, random)
-    kept_names = {fault.name or fault.kind for fault in kept}
-    times = _StartTimes(experiment, random)
-    types = _message_types(experiment)
-    target = "random"
+    faults = _choose_faults(experiment.faults, random)
+    chosen_names = {fault.name or fault.kind for fault in faults}
+    start_times = _StartTimes(experiment, random)
+    message_names = _message_types(experiment)
+    target = "random"  # The keyword with which each fault chooses its own node when it starts.
     if random.random() < P_SAME_NODE:
         target = random.choice(experiment.system.node_names())
 
-    for fault in kept:
+    for fault in faults:
         changes = _draw_strength(fault, random)
 
         if fault.target == "random":
             changes["target"] = target
         if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
-            changes |= _draw_scope(fault, target, types, random)
+            changes |= _draw_scope(fault, target, message_names, random)
 
+        # A fault may wait for the end of another one (`after`). If this seed has dropped that one, the fault would
+        # never start, so it gets a start time of its own.
         has_own_start = fault.after is None and fault.at is not None
-        has_lost_predecessor = fault.after is not None and fault.after not in kept_names
+        has_lost_predecessor = fault.after is not None and fault.after not in chosen_names
         if has_lost_predecessor:
             changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
         if has_own_start or has_lost_predecessor:
-            changes |= _draw_start(fault, experiment, times, random)
+            changes |= _draw_start(fault, experiment, start_times, random)
 
         yield fault.model_copy(update=changes)
 
@@ -130,41 +144,44 @@ def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTa
     """Return the faults that a seed keeps, in the order of the file. At least one optional fault stays."""
     p_keep_fault = random.choice(KEEP_PROBABILITIES)
     optional = [fault for fault in faults if not _is_active_from_start(fault)]
-    drawn = []
+    chosen = []
     for fault in optional:
         p_keep = P_KEEP_OPERATOR if isinstance(fault, Operator) else p_keep_fault
         if random.random() < p_keep:
-            drawn.append(fault)
-    if optional and not drawn:
-        drawn.append(random.choice(optional))
-    return [fault for fault in faults if _is_active_from_start(fault) or fault in drawn]
+            chosen.append(fault)
+    if optional and not chosen:
+        chosen.append(random.choice(optional))
+    return [fault for fault in faults if _is_active_from_start(fault) or fault in chosen]
 
 
 class _StartTimes:
     """When the faults of one seed begin."""
 
     def __init__(self, experiment: Experiment, random: Random) -> None:
-        starts = (fault.at.low for fault in experiment.faults if fault.at and fault.after is None)
-        first = min(starts, default=0.0)
-        self._window = Range(first, max(first, MAX_START_SHARE * experiment.duration))
+        starts_s = (fault.at.low for fault in experiment.faults if fault.at and fault.after is None)
+        first_s = min(starts_s, default=0.0)
+        self._window = Range(first_s, max(first_s, MAX_START_SHARE * experiment.duration))
         self._random = random
-        self._moment = self._window.draw(random)
+        self._shared_moment = self._window.draw(random)
 
     def draw(self) -> Range:
         """Draw a start time, either shortly after the shared moment or anywhere in the window."""
-        at = self._window.draw(self._random)
-        soon = self._moment + self._random.expovariate(1 / MEAN_CLUSTER_OFFSET_S)
-        if self._random.random() < P_CLUSTERED and soon <= self._window.high:
-            at = soon
-        return Range(at, at)
+        start_s = self._window.draw(self._random)
+        clustered_s = self._shared_moment + self._random.expovariate(1 / MEAN_CLUSTER_OFFSET_S)
+        if self._random.random() < P_CLUSTERED and clustered_s <= self._window.high:
+            start_s = clustered_s
+        return Range(start_s, start_s)
 
 
-def _draw_start(fault: FaultTable, experiment: Experiment, times: _StartTimes, random: Random) -> FieldChanges:
-    """Return the field changes for a random start. A fault with a specific trigger keeps its start."""
+def _draw_start(fault: FaultTable, experiment: Experiment, start_times: _StartTimes, random: Random) -> FieldChanges:
+    """Return the field changes for a random start. A fault that waits for a specific message, event or point has none.
+
+    `EVERY_POINT` matches any point. With `nth=7`, the fault hits at the seventh point that the node passes after `at`.
+    """
     if fault.when is not None and fault.when.point != EVERY_POINT:
         return {}
-    changes: FieldChanges = {"at": times.draw()}
-    can_crash_at_point = fault.kind == "crash" and not experiment.system.is_yours
+    changes: FieldChanges = {"at": start_times.draw()}
+    can_crash_at_point = fault.kind == "crash" and not experiment.system.is_external
     if fault.when is not None or (can_crash_at_point and random.random() < P_CRASH_AT_POINT):
         changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
     return changes
@@ -180,6 +197,7 @@ def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
             changes[name] = Range(length, length)
         elif isinstance(value, float):
             changes[name] = value * MAX_WEAKENING_FACTOR ** random.uniform(-1, 0)
+
     length = fault.model_copy(update=changes).length()
     if fault.every is not None and length is not None and random.random() < P_REPEAT_AFTER_END:
         every = length.low + random.expovariate(1 / MEAN_REPEAT_GAP_S)
@@ -187,36 +205,49 @@ def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
     return changes
 
 
-def _draw_scope(fault: LinkFault, node: str, types: Sequence[str], random: Random) -> FieldChanges:
+def _draw_scope(fault: LinkFault, node: str, message_names: Sequence[str], random: Random) -> FieldChanges:
     """Return the field changes that aim a fault at one message type, one node, or both."""
-    if fault.match is not None or fault.message is not None or fault.target is not None:
+    if (
+        fault.match is not None or fault.message is not None or fault.target is not None
+    ):  # The file has already aimed it.
         return {}
     changes: FieldChanges = {}
     affects_clients = any(means_clients(word) for word in (fault.source, fault.dest) if isinstance(word, str))
 
     scope = random.choice(("type", "node", "both"))
-    if scope in ("type", "both") and types and not affects_clients:
-        changes["message"] = random.choice(types)
-    open_ends = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
-    if scope in ("node", "both") and open_ends:
-        takes_first = len(open_ends) == 1 or random.random() < 0.5
-        changes[open_ends[0] if takes_first else open_ends[1]] = node
+    if scope in ("type", "both") and message_names and not affects_clients:
+        changes["message"] = random.choice(message_names)
+    if scope in ("node", "both"):
+        changes |= _draw_link_end(fault, node, random)
 
     # Few messages are left, so the fault hits all of them.
     if hasattr(fault, "probability"):
         changes["probability"] = 1.0
+    # Delays of clients' messages stay as the file has them. A client gives up after its timeout, and nodes may ignore
+    # what comes later.
     is_timed = isinstance(fault, Delay) and (fault.latency is not None or fault.amount is not None)
-    if is_timed and not affects_clients:  # A client gives up after its timeout, and nodes may ignore what comes later.
+    if is_timed and not affects_clients:
         # Log-uniform, so that each order of magnitude is equally likely.
         longest_s = NARROW_DELAY_S.low * (NARROW_DELAY_S.high / NARROW_DELAY_S.low) ** random.random()
         changes |= {"latency": None, "amount": Range(0.0, longest_s)}
     return changes
 
 
+def _draw_link_end(fault: LinkFault, node: str, random: Random) -> FieldChanges:
+    """Make `node` the fault's only receiver or its only sender. An end that the file restricts stays as it is."""
+    open_ends = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
+    if not open_ends:
+        return {}
+    if len(open_ends) == 1:
+        return {open_ends[0]: node}
+    return {"dest": node} if random.random() < 0.5 else {"source": node}
+
+
 def _message_types(experiment: Experiment) -> list[str]:
     """Return the message types that a pattern's nodes exchange. They are unknown for a user's program."""
     if (pattern := pattern_of(experiment)) is None:
         return []
+    # Leave out what nodes exchange with clients: the request for each operation, its "_ok" answer, and errors.
     operations = [name for kind in pattern.workloads for name in catalogue().workload_operations(kind)]
     requests = {name.replace("-", "_") for name in operations}
     client_types = {"error", *requests, *(f"{name}_ok" for name in requests)}

@@ -1,34 +1,37 @@
 """Run one experiment with many seeds, group the failures, and estimate the failure rate.
 
-Results are logged as they arrive, so an interrupted sweep can be resumed. Simulations write no files. Runs that are
-worth a report are repeated into a folder afterwards.
+Results are logged as they arrive, so an interrupted sweep can be resumed. Simulations write no files: the few runs that
+are worth a report are repeated into a folder afterwards.
 
-A seed is suspected if a check found something wrong, but the run could not prove it. Its verdict is unknown. A sweep
-tolerates a few unknown seeds, but never a suspected one.
+A seed is *suspected* if a check found something wrong, but the run could not prove it. For example, replicas may still
+differ when the run ends. Its verdict is unknown. Other seeds are unknown for harmless reasons, such as a fault that hit
+nothing. A sweep tolerates a few of those, but never a suspected seed.
+
+`sweep` runs the seeds and returns a `Sweep`, which decides the exit code. `as_document` turns that into JSON.
 """
 
 import math
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import closing
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from statistics import median
-from typing import Any, Protocol
+from typing import Any
 
 from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.measurements import MetricKey
 from chaosctl.history.search_documents import SeedGroup, SweepDocument
-from chaosctl.metrics import load, position
-from chaosctl.search.pool import Died
+from chaosctl.metrics import load, position_in_reports
+from chaosctl.search.pool import JobFailure, JobRunner
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.seeds_log import SeedsLog
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
-from chaosctl.search.trial import BROKEN, Result, Trial, keep_trial
 
-SCHEMA = 1
+SCHEMA_VERSION = 1
 
 QUANTILES = {"min": 0.0, "p5": 0.05, "median": 0.5, "p95": 0.95, "max": 1.0}
 """The quantiles that the document gives for each metric."""
@@ -41,27 +44,23 @@ MAX_WORKER_CRASHES = 3
 
 
 @dataclass(frozen=True)
-class Search:
-    """The bounds of a sweep: `count` seeds starting at `first`, for at most `seconds`. None means no bound."""
+class SweepOptions:
+    """Which seeds a sweep runs, and when it stops. A `count` or `seconds` of None means no limit."""
 
-    first: int = 0
+    first_seed: int = 0
     count: int | None = 100
     seconds: float | None = None
     until_fail: bool = False
     swarm: bool = False
+    """Whether each seed draws its own faults: see `swarm.py`."""
 
     def seeds(self) -> Iterable[int]:
-        return count(self.first) if self.count is None else range(self.first, self.first + self.count)
+        if self.count is None:
+            return count(self.first_seed)
+        return range(self.first_seed, self.first_seed + self.count)
 
-    def has(self, seed: int) -> bool:
-        return self.first <= seed and (self.count is None or seed < self.first + self.count)
-
-
-class Workers(Protocol):
-    """Runs trials: a local `Pool`, a `DaskPool`, or `RealRuns`."""
-
-    def run(self, jobs: Iterable[Trial], seconds: float | None = None) -> Generator[tuple[Trial, Result | Died]]:
-        """Yield each job with its result for at most `seconds`. Closing the generator cancels unfinished jobs."""
+    def includes(self, seed: int) -> bool:
+        return self.first_seed <= seed and (self.count is None or seed < self.first_seed + self.count)
 
 
 @dataclass
@@ -69,112 +68,136 @@ class Sweep:
     """The results of a sweep so far."""
 
     experiment: Experiment
-    search: Search
-    results: list[Result] = field(default_factory=list)
-    died: dict[int, str] = field(default_factory=dict)
+    options: SweepOptions
+    results: list[SeedResult] = field(default_factory=list)
+    job_failures: dict[int, str] = field(default_factory=dict)
     """For each seed that crashed its worker, how the worker ended."""
-    earlier: int = 0
-    """The number of results resumed from the log. `failed`, `simulated_s` and `wall_s` exclude them."""
-    failed: int = 0
+    resumed_count: int = 0
+    """How many of the `results` come from the log of an earlier sweep."""
+    failure_count: int = 0
+    """How many seeds have failed in this sweep. Like the two times below, it leaves out the resumed results."""
     simulated_s: float = 0.0
     wall_s: float = 0.0
     is_interrupted: bool = False
 
-    def having(self, *verdicts: str) -> list[Result]:
+    def with_verdict(self, *verdicts: str) -> list[SeedResult]:
         """Return the results with one of these verdicts, by seed."""
         return sorted((result for result in self.results if result.verdict in verdicts), key=lambda result: result.seed)
 
     @property
     def has_failed(self) -> bool:
         """Whether any seed failed, had a run error, or crashed its worker."""
-        return bool(self.died) or any(map(is_bad, self.results))
+        return bool(self.job_failures) or any(map(is_failure, self.results))
 
     @property
-    def suspected(self) -> list[int]:
+    def suspected_seeds(self) -> list[int]:
         """The seeds with a finding that was neither cleared nor confirmed."""
         return [result.seed for result in self.results if result.is_suspected]
 
-    def groups(self) -> dict[str, list[Result]]:
+    def failure_groups(self) -> dict[str, list[SeedResult]]:
         """Group the failures by the checks that they violate, the largest group first."""
-        grouped: dict[str, list[Result]] = {}
-        for result in self.having("fail"):
+        grouped: dict[str, list[SeedResult]] = {}
+        for result in self.with_verdict("fail"):
             grouped.setdefault(", ".join(result.violated), []).append(result)
         return dict(sorted(grouped.items(), key=lambda item: (-len(item[1]), item[0])))
 
     def rate_bound(self) -> float | None:
         """Return the 95 % upper bound of the failure rate, or None if a seed failed or is suspected."""
-        passes = len(self.having("pass"))
-        return None if self.has_failed or self.suspected or not passes else failure_rate_bound(passes)
+        passes = len(self.with_verdict("pass"))
+        if self.has_failed or self.suspected_seeds or passes == 0:
+            return None
+        return failure_rate_bound(passes)
 
-    def rate_between(self) -> tuple[float, float] | None:
+    def rate_interval(self) -> tuple[float, float] | None:
         """Return the 95 % confidence interval of a real system's failure rate, or None if no seed failed.
 
         Simulations need no rate, because a failing seed fails every time.
         """
-        failures, runs = len(self.having("fail")), len(self.having("pass", "fail"))
-        return failure_rate_interval(failures, runs) if failures and self.experiment.system.is_yours else None
+        failures = len(self.with_verdict("fail"))
+        if failures == 0 or not self.experiment.system.is_external:
+            return None
+        return failure_rate_interval(failures, runs=len(self.with_verdict("pass", "fail")))
 
     def unknown_reasons(self) -> list[str]:
         """Return the reasons why the sweep cannot pass even if no seed failed."""
-        unknown, total = len(self.having("unknown")), len(self.results)
+        total = len(self.results)
+        if total == 0:
+            limit = "" if self.options.seconds is None else f" within {self.options.seconds:g} s"
+            return [f"No seed finished{limit}"]
+
         reasons = []
-        if not total:
-            limit = "" if self.search.seconds is None else f" within {self.search.seconds:g} s"
-            reasons.append(f"No seed finished{limit}")
-        elif suspected := self.suspected:
+        suspected = self.suspected_seeds
+        unknown = len(self.with_verdict("unknown"))
+        if suspected:
             reasons.append(f"{len(suspected):,} of {total:,} seeds may have found a bug, first seed {min(suspected)}")
         elif unknown > MAX_UNKNOWN_SHARE * total and self.experiment.expect.verdict != "unknown":
             reasons.append(f"{unknown:,} of {total:,} seeds are unknown, more than the allowed {MAX_UNKNOWN_SHARE:.0%}")
-        if self.search.swarm and total:
-            rare = [name for name, times in self.rare_events().items() if not any(times)]
-            reasons += [f'the event "{name}" never happened, but it must happen with some seeds' for name in rare]
+
+        # A pattern names rare events that some seeds must reach, such as a refused ballot. A swarm draws its faults at
+        # random. If they never cause such an event, the code that handles it has not been tested.
+        if self.options.swarm:
+            for name, counts in self.rare_events().items():
+                if not any(counts):
+                    reasons.append(f'the event "{name}" never happened, but it must happen with some seeds')
         return reasons
 
     def rare_events(self) -> dict[str, list[int]]:
         """Return how often each of the pattern's rare events happened, in each seed."""
-        names = dict.fromkeys(name for result in self.results for name in result.sometimes)
-        return {name: [result.sometimes.get(name, 0) for result in self.results] for name in names}
+        names = dict.fromkeys(name for result in self.results for name in result.rare_events)
+        return {name: [result.rare_events.get(name, 0) for result in self.results] for name in names}
 
     @property
     def exit_code(self) -> ExitCode:
-        """One unexpected verdict is a regression. An expected failure needs only one seed that reproduces it."""
+        """The exit code of the sweep. If the experiment should pass, one failed seed is a regression."""
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
-        if self.died or self.having(BROKEN):
+        if self.job_failures or self.with_verdict(RUN_ERROR_VERDICT):
             return ExitCode.RUN_ERROR
 
-        decided = self.having("pass", "fail")
         if self.experiment.expect.verdict == "fail":
-            if any(result.as_expected for result in self.results):
-                return ExitCode.PASSED
-            return ExitCode.UNKNOWN if self.suspected or not decided else ExitCode.REGRESSED
+            return self._exit_code_of_expected_failure()
 
-        if not all(result.as_expected for result in decided):
+        if not all(result.as_expected for result in self.with_verdict("pass", "fail")):
             return ExitCode.REGRESSED
         return ExitCode.UNKNOWN if self.unknown_reasons() else ExitCode.PASSED
 
+    def _exit_code_of_expected_failure(self) -> ExitCode:
+        """Judge an experiment that demonstrates a bug. The bug may be rare, so one seed that shows it is enough."""
+        if any(result.as_expected for result in self.results):
+            return ExitCode.PASSED
+        may_still_have_bug = self.suspected_seeds or not self.with_verdict("pass", "fail")
+        return ExitCode.UNKNOWN if may_still_have_bug else ExitCode.REGRESSED
+
+
+# Running a sweep.
+
 
 def sweep(
-    experiment: Experiment, search: Search, workers: Workers, results: Path, progress: Callable[[Sweep], None]
+    experiment: Experiment,
+    options: SweepOptions,
+    workers: JobRunner[SeedJob, SeedResult],
+    results: Path,
+    progress: Callable[[Sweep], None],
 ) -> Sweep:
     """Run the seeds that the log below `results` does not have yet.
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
-    log = SeedsLog(results, experiment.name, dump(experiment), swarm=search.swarm)
-    state = Sweep(experiment, search, [result for result in log.read() if search.has(result.seed)])
-    state.earlier = len(state.results)
-    if search.until_fail and state.has_failed:
+    log = SeedsLog(results, experiment.name, dump(experiment), swarm=options.swarm)
+    resumed = [result for result in log.resume() if options.includes(result.seed)]
+    state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed))
+    if options.until_fail and state.has_failed:
         return state
+
     started = time.perf_counter()
-    waiting = trials(experiment, search, {result.seed for result in state.results})
+    jobs = seed_jobs(experiment, options, {result.seed for result in state.results})
     try:
-        with closing(workers.run(waiting, search.seconds)) as outcomes:
-            for trial, result in outcomes:
+        with closing(workers.run(jobs, options.seconds)) as finished_jobs:
+            for job, result in finished_jobs:
                 state.wall_s = time.perf_counter() - started
-                _record(state, log, trial, result)
+                _record_result(state, log, job, result)
                 progress(state)
-                if search.until_fail and is_bad(result):
+                if options.until_fail and is_failure(result):
                     break
     except KeyboardInterrupt:
         state.is_interrupted = True
@@ -183,7 +206,7 @@ def sweep(
 
 def keep_failures(state: Sweep, results: Path) -> dict[str, Path]:
     """Return a run folder for the first seed of each failure group. Simulations are repeated below `results`."""
-    return {name: _run_folder(state, group[0], results) for name, group in state.groups().items()}
+    return {name: _run_folder(state, group[0], results) for name, group in state.failure_groups().items()}
 
 
 def keep_worst(state: Sweep, results: Path) -> Path | None:
@@ -191,122 +214,132 @@ def keep_worst(state: Sweep, results: Path) -> Path | None:
 
     A simulation is repeated into a folder below `results`, unless the user has interrupted the sweep.
     """
-    candidates = state.having("fail") or state.having("unknown") or state.having("pass")
+    candidates = state.with_verdict("fail") or state.with_verdict("unknown") or state.with_verdict("pass")
     if not candidates or state.is_interrupted:
         return None
     worst = min(candidates, key=lambda result: (result.metrics.get("availability/all", 1.0), result.seed))
     return _run_folder(state, worst, results)
 
 
-def is_bad(result: Result | Died) -> bool:
+def is_failure(result: SeedResult | JobFailure) -> bool:
     """Return whether a seed failed, had a run error, or crashed its worker."""
-    return isinstance(result, Died) or result.verdict in ("fail", BROKEN)
+    return isinstance(result, JobFailure) or result.verdict in ("fail", RUN_ERROR_VERDICT)
 
 
-def trials(experiment: Experiment, search: Search, known: Set[int] = frozenset()) -> Iterator[Trial]:
-    """Yield a trial for each seed that is not in `known`, until the search's time is up."""
-    text, started = dump(experiment), time.perf_counter()
-    for seed in search.seeds():
-        if search.seconds is not None and time.perf_counter() - started > search.seconds:
+def seed_jobs(
+    experiment: Experiment, options: SweepOptions, finished_seeds: Set[int] = frozenset()
+) -> Iterator[SeedJob]:
+    """Yield a job for each seed that is not in `finished_seeds`, until the sweep's time is up."""
+    experiment_toml = dump(experiment)
+    started = time.perf_counter()
+    for seed in options.seeds():
+        if options.seconds is not None and time.perf_counter() - started > options.seconds:
             return
-        if seed not in known:
-            yield Trial(text, seed, search.swarm)
+        if seed not in finished_seeds:
+            yield SeedJob(experiment_toml, seed, options.swarm)
 
 
-def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
-    """Return the document that `sweep --json` prints. `kept` comes from `keep_failures`."""
-    state.experiment.code.activate()  # For the units of its own metrics.
+def _record_result(state: Sweep, log: SeedsLog, job: SeedJob, result: SeedResult | JobFailure) -> None:
+    """Add a result to the sweep and its log. Raises RunError if most seeds crash their worker."""
+    if is_failure(result):
+        state.failure_count += 1
+    if isinstance(result, SeedResult):
+        state.simulated_s += result.simulated_s
+        state.results.append(result)  # Before logging, so that Ctrl-C cannot hide a logged result.
+        log.append(result)
+        return
+
+    state.job_failures[job.seed] = result.reason
+    crash_count = len(state.job_failures)
+    if crash_count >= MAX_WORKER_CRASHES and crash_count >= len(state.results):
+        crashes = f"{crash_count} seeds ended their worker process, such as seed {job.seed}"
+        raise RunError(f"{state.experiment.name}: {crashes}: {result.reason}")
+
+
+def _run_folder(state: Sweep, result: SeedResult, results: Path) -> Path:
+    """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results`."""
+    if result.folder:
+        return Path(result.folder)
+    job = SeedJob(dump(state.experiment), result.seed, state.options.swarm)
+    folder = record_seed(job, results).folder
+    assert folder is not None, "a recorded run has a folder"
+    return folder
+
+
+# The JSON document.
+
+
+def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocument:
+    """Return the document that `sweep --json` prints. `failure_folders` comes from `keep_failures`."""
+    state.experiment.code.activate()  # Load the user's Python files: they define the units of the user's own metrics.
     code = state.exit_code
-    new_seeds = len(state.results) - state.earlier
+    new_seeds = len(state.results) - state.resumed_count
     return {
-        "schema": SCHEMA,
+        "schema": SCHEMA_VERSION,
         "experiment": state.experiment.name,
         "system": state.experiment.system.text(),
-        "runtime": "processes" if state.experiment.system.is_yours else "simulation",
+        "runtime": "processes" if state.experiment.system.is_external else "simulation",
         "expected": state.experiment.expect.verdict,
         "as_expected": code == ExitCode.PASSED,
         "exit_code": int(code),
         "is_interrupted": state.is_interrupted,
-        "first_seed": state.search.first,
-        "swarm": state.search.swarm,
+        "first_seed": state.options.first_seed,
+        "swarm": state.options.swarm,
         "choices": state.experiment.swarm,
-        "seeds": len(state.results) + len(state.died),
-        "earlier": state.earlier,
-        "passed": len(state.having("pass")),
-        "failed": len(state.having("fail")),
+        "seeds": len(state.results) + len(state.job_failures),
+        "earlier": state.resumed_count,
+        "passed": len(state.with_verdict("pass")),
+        "failed": len(state.with_verdict("fail")),
         "rate_below": state.rate_bound(),
-        "rate_between": state.rate_between(),
+        "rate_between": state.rate_interval(),
         "unknown_reasons": state.unknown_reasons(),
         "groups": [
-            {"violates": name, "run": str(kept.get(name, "")), **_group(group)}
-            for name, group in state.groups().items()
+            {"violates": name, "run": str(failure_folders.get(name, "")), **_seed_group(group)}
+            for name, group in state.failure_groups().items()
         ],
-        "unknown": _groups_by_cause(state.having("unknown")),
-        "broken": _groups_by_cause(state.having(BROKEN)),
-        "died": {str(seed): why for seed, why in sorted(state.died.items())},
+        "unknown": _groups_by_cause(state.with_verdict("unknown")),
+        "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
+        "died": {str(seed): why for seed, why in sorted(state.job_failures.items())},
         "medians": {
-            "hit": _median(result.hit for result in state.results),
-            "lost": _median(result.lost for result in state.results),
-            "leaders": _median(result.leaders for result in state.results),
+            "hit": _median(result.effective_faults for result in state.results),
+            "lost": _median(result.dropped_messages for result in state.results),
+            "leaders": _median(result.new_leaders for result in state.results),
         },
         "sometimes": {
             name: {"seeds": sum(map(bool, times)), "median": _median(times)}
             for name, times in state.rare_events().items()
         },
-        "metrics": _metrics(state.results),
+        "metrics": _metric_quantiles(state.results),
         "wall_s": state.wall_s,
         "seeds_per_s": new_seeds / state.wall_s if state.wall_s else None,
         "simulated_s_per_s": state.simulated_s / state.wall_s if state.wall_s else None,
     }
 
 
-def _run_folder(state: Sweep, result: Result, results: Path) -> Path:
-    """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results`."""
-    if result.run:
-        return Path(result.run)
-    trial = Trial(dump(state.experiment), result.seed, state.search.swarm)
-    folder = keep_trial(trial, results).folder
-    assert folder is not None, "kept runs have folders"
-    return folder
-
-
-def _record(state: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) -> None:
-    state.failed += is_bad(result)
-    if isinstance(result, Result):
-        state.simulated_s += result.simulated_s
-        state.results.append(result)  # Before logging, so that Ctrl-C cannot hide a logged result.
-        log.append(result)
-        return
-    state.died[trial.seed] = result.how
-    if len(state.died) >= max(MAX_WORKER_CRASHES, len(state.results)):
-        ended = f"{len(state.died)} seeds ended their worker process, such as seed {trial.seed}"
-        raise RunError(f"{state.experiment.name}: {ended}: {result.how}")
-
-
-def _group(group: list[Result]) -> SeedGroup:
+def _seed_group(group: list[SeedResult]) -> SeedGroup:
     return {"count": len(group), "why": group[0].why, "seeds": [result.seed for result in group]}
 
 
-def _groups_by_cause(results: list[Result]) -> list[SeedGroup]:
+def _groups_by_cause(results: list[SeedResult]) -> list[SeedGroup]:
     """Group results by cause, the largest group first. Suspected bugs stay apart, so that no other seed hides them."""
-    grouped: dict[tuple[str, bool], list[Result]] = {}
+    grouped: dict[tuple[str, bool], list[SeedResult]] = {}
     for result in results:
         grouped.setdefault((result.cause, result.is_suspected), []).append(result)
-    return sorted(map(_group, grouped.values()), key=lambda group: -group["count"])
+    return sorted(map(_seed_group, grouped.values()), key=lambda group: -group["count"])
 
 
-def _metrics(results: list[Result]) -> dict[str, Any]:
-    """Return the unit and quantiles of each value over the seeds, in the order of the registry."""
-    columns: dict[str, list[float]] = {}
+def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
+    """Return the unit and quantiles of each value over the seeds, in the order in which reports list metrics."""
+    samples: dict[str, list[float]] = {}
     for result in results:
         for name, value in result.metrics.items():
-            columns.setdefault(name, []).append(value)
-    metric_of = {name: MetricKey.parse(name).metric for name in columns}
-    names = sorted(columns, key=lambda name: position(metric_of[name]))
-    return {name: {"unit": load(metric_of[name]).unit, **_distribution(columns[name])} for name in names}
+            samples.setdefault(name, []).append(value)
+    metric_of = {name: MetricKey.parse(name).metric for name in samples}
+    names = sorted(samples, key=lambda name: position_in_reports(metric_of[name]))
+    return {name: {"unit": load(metric_of[name]).unit, **_quantiles(samples[name])} for name in names}
 
 
-def _distribution(values: list[float]) -> dict[str, float]:
+def _quantiles(values: list[float]) -> dict[str, float]:
     """Return the quantiles by nearest rank, so that each is the value of an actual seed."""
     ordered = sorted(values)
     distribution: dict[str, float] = {"seeds": len(ordered)}

@@ -1,10 +1,10 @@
-"""Turn the options of `chaosctl compare` into columns.
+"""Turn the options of `chaosctl compare` into variants of an experiment. Each is one column of the result's table.
 
 Each option is a dimension: experiments, commands, broken variants, or the values of a key. The columns are the
 Cartesian product of all dimensions.
 
 For example, `--broken no-retry --vary system.nodes=3,5` gives four columns: the correct system and the broken variant,
-each with 3 and with 5 nodes.
+each with 3 and with 5 nodes. A broken variant is a built-in pattern with a deliberate bug.
 """
 
 import shlex
@@ -23,19 +23,31 @@ from chaosctl.history.search_documents import LabelPart
 EXPECT_FAILURE = ('expect.verdict="fail"', "expect.violates=[]", "expect.thresholds=[]")
 """A broken variant is expected to fail some check, whatever the file expects of the correct system."""
 
-CORRECT = "correct"
+CORRECT_LABEL = "correct"
 
 
 @dataclass(frozen=True)
 class Variant:
-    """One column: an experiment's name or path, overrides as for `--set`, and a label with one part per dimension."""
+    """One column: an experiment's name or path, overrides as for `--set`, and a label with a part for each choice."""
 
     experiment: str
     overrides: tuple[str, ...] = ()
     label: tuple[LabelPart, ...] = ()
 
 
-def variants(
+@dataclass(frozen=True)
+class _Choice:
+    """One alternative that an option offers, such as `system.nodes=5`."""
+
+    overrides: tuple[str, ...]
+    label: LabelPart
+
+
+_Dimension = list[_Choice]
+"""The alternatives of one option. A column takes one from each dimension."""
+
+
+def list_variants(
     experiments: Sequence[str],
     broken: Sequence[str],
     varied: Sequence[str],
@@ -49,58 +61,65 @@ def variants(
     `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program, and `program` is the key
     that they override.
     """
-    dimensions = [_experiments(experiments)]
+    dimensions: list[_Dimension] = []
     if commands:
-        dimensions.append(_commands(commands, program))
+        dimensions.append(_command_dimension(commands, program))
     if broken:
-        dimensions.append(_correct_and_broken(broken))
-    dimensions += _varied_keys(varied)
-    return [_combine(parts) for parts in product(*dimensions)]
+        dimensions.append(_broken_dimension(broken))
+    dimensions += _key_dimensions(varied)
+
+    variants = []
+    for plain_variant in _plain_variants(experiments):
+        variants += [_with_choices(plain_variant, choices) for choices in product(*dimensions)]
+    return variants
 
 
-def _experiments(names: Sequence[str]) -> list[Variant]:
+def _plain_variants(names: Sequence[str]) -> list[Variant]:
     """Return one variant per experiment, labelled with its stem, or with its path if the stem is ambiguous."""
     if len(names) == 1:  # All columns share it, so it needs no label.
         return [Variant(names[0])]
     stems = Counter(Path(name).stem for name in names)
-    dimension = []
+    variants = []
     for name in names:
         stem = Path(name).stem
         text = stem if stems[stem] == 1 else name.removesuffix(".toml")
-        dimension.append(Variant(name, label=_label(text)))
-    return dimension
+        variants.append(Variant(name, label=_label(text)))
+    return variants
 
 
-def _commands(commands: Sequence[str], key: str) -> list[Variant]:
+def _command_dimension(commands: Sequence[str], key: str) -> _Dimension:
+    """Return one choice per command, labelled "old", "new", "new 2" and so on."""
     labels = ["old", "new", *(f"new {number}" for number in range(2, len(commands)))]
     return [_choice(label, f"{key}={_argv(command)}") for label, command in zip(labels, commands, strict=False)]
 
 
-def _correct_and_broken(names: Sequence[str]) -> list[Variant]:
-    return [_choice(CORRECT), *(_choice(name, f'system.broken="{name}"', *EXPECT_FAILURE) for name in names)]
+def _broken_dimension(names: Sequence[str]) -> _Dimension:
+    """Return the correct system, followed by its broken variants."""
+    broken = [_choice(name, f'system.broken="{name}"', *EXPECT_FAILURE) for name in names]
+    return [_choice(CORRECT_LABEL), *broken]
 
 
-def _varied_keys(varied: Sequence[str]) -> list[list[Variant]]:
+def _key_dimensions(varied: Sequence[str]) -> list[_Dimension]:
     """Return one dimension per key. Labels use only the last part of a key, unless that is ambiguous."""
     keys = [text.partition("=")[0].strip() for text in varied]
     suffixes = [key.rpartition(".")[2] for key in keys]
     dimensions = []
     for text, key, suffix in zip(varied, keys, suffixes, strict=True):
         label = key if suffixes.count(suffix) > 1 else suffix
-        dimensions.append([_choice(value, f"{key}={value}", key=label) for value in _values(text)])
+        dimensions.append([_choice(value, f"{key}={value}", key=label) for value in _split_values(text)])
     return dimensions
 
 
-def _choice(value: str, *overrides: str, key: str = "") -> Variant:
-    """Return one value of a dimension. `_combine` supplies the experiment."""
-    return Variant(experiment="", overrides=overrides, label=_label(value, key))
+def _choice(value: str, *overrides: str, key: str = "") -> _Choice:
+    """Return a choice that is labelled with `value`, and with `key` if it has one."""
+    return _Choice(overrides, LabelPart(key=key, value=value))
 
 
-def _label(value: str, key: str = "") -> tuple[LabelPart]:
-    return (LabelPart(key=key, value=value),)
+def _label(value: str) -> tuple[LabelPart]:
+    return (LabelPart(key="", value=value),)
 
 
-def _values(text: str) -> list[str]:
+def _split_values(text: str) -> list[str]:
     """Split `key=1,4,16` into its values. They are parsed as a TOML array if possible, otherwise split at commas."""
     key, _, values = text.partition("=")
     if not key.strip() or not values.strip():
@@ -123,9 +142,11 @@ def _argv(command: str) -> str:
     return toml_text(words)
 
 
-def _combine(choices: Sequence[Variant]) -> Variant:
-    """Merge one choice from each dimension into a column. The first dimension is the experiment."""
-    experiment = choices[0].experiment
+def _with_choices(plain_variant: Variant, choices: Sequence[_Choice]) -> Variant:
+    """Return the column of an experiment with one choice from each dimension."""
+    experiment = plain_variant.experiment
     overrides = tuple(override for choice in choices for override in choice.overrides)
-    label = tuple(part for choice in choices for part in choice.label)
-    return Variant(experiment, overrides, label or _label(Path(experiment).stem))
+    label = (*plain_variant.label, *(choice.label for choice in choices))
+    if not label:  # There is only this column.
+        label = _label(Path(experiment).stem)
+    return Variant(experiment, overrides, label)

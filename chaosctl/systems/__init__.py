@@ -1,4 +1,8 @@
-"""Servers under test, one file each: how it starts, when it is ready, and how clients use it."""
+"""Servers under test, one file each: how it starts, when it is ready, and how clients use it.
+
+An experiment chooses one with `kind` in `[system.service]`. Each is a subclass of `System`, which system.py explains.
+The table names the classes as strings, so that a run imports only the one that it uses.
+"""
 
 SYSTEMS: dict[str, str] = {
     "etcd": "chaosctl.systems.etcd:Etcd",

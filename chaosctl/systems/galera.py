@@ -1,5 +1,8 @@
 """MariaDB with Galera: every node accepts writes, and replicates a transaction's write set when it commits.
 
+The write set is the rows that the transaction has changed. Galera's settings start with "wsrep", for write-set
+replication. This module only adds the cluster to `MariaDb`, which starts the server and has the clients' operations.
+
 K. Kingsbury, "Jepsen: MariaDB Galera Cluster 12.1.2" (2026): updates are lost and reads are stale, even without faults.
 """
 
@@ -9,16 +12,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.errors import RunError
-from chaosctl.linux.users import make_folder
+from chaosctl.linux.users import create_server_folder
 from chaosctl.systems.mariadb import PORT, MariaDb, MariaDbOptions
 
 if TYPE_CHECKING:
     from pymysql import Connection
 
-REPLICATION_PORT, IST_PORT, SST_PORT = 4567, 4568, 4444
-"""IST is incremental state transfer, and SST the transfer of a full snapshot."""
+REPLICATION_PORT = 4567
+INCREMENTAL_TRANSFER_PORT = 4568
+"""A node that rejoins receives the commits that it missed here. Galera calls this IST."""
+SNAPSHOT_TRANSFER_PORT = 4444
+"""A new node receives a full copy of the data here. Galera calls this SST."""
 
-POSITION = re.compile(r"Recovered position: (\S+)")
+RECOVERED_POSITION = re.compile(r"Recovered position: (\S+)")
+MAX_STDERR_CHARS = 500
 
 
 class GaleraOptions(MariaDbOptions, frozen=True):
@@ -37,7 +44,7 @@ class Galera(MariaDb):
     """
 
     programs: ClassVar[dict[str, str]] = MariaDb.programs | {"rsync": "rsync"}
-    ports = (PORT, REPLICATION_PORT, IST_PORT, SST_PORT)
+    ports = (PORT, REPLICATION_PORT, INCREMENTAL_TRANSFER_PORT, SNAPSHOT_TRANSFER_PORT)
     is_cluster = True
     failure_timeout_s = 5.0  # Galera's default `evs.suspect_timeout`.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "3m"}  # Peers use fixed ports.
@@ -48,12 +55,13 @@ class Galera(MariaDb):
         """The first node creates the data and bootstraps the cluster. The others join it."""
         folder = Path(self.node.folder, "mariadb")
         is_restart = folder.exists()
-        is_first = self.node.name == self.node.names[0]
-        if is_first and not is_restart:
+        if self.node.is_first and not is_restart:
             peers = ""  # Without peers, Galera starts a new cluster.
         else:
             peers = ",".join(self.node.address(REPLICATION_PORT, name) for name in self.node.names)
-            make_folder(folder, "mysql")  # Then `MariaDb.start` creates no data: it comes from a peer.
+            # `MariaDb.start` creates a database only if the folder is missing. A joining node gets its data from a
+            # peer, so we create the folder first, empty.
+            create_server_folder(folder, "mysql")
 
         (command,) = super().start()
         command += self._cluster_arguments(peers)
@@ -63,10 +71,10 @@ class Galera(MariaDb):
 
     def _cluster_arguments(self, peers: str) -> list[str]:
         """Return the arguments that turn on write-set replication (wsrep) with these addresses."""
-        host, _, _port = self.node.listen(REPLICATION_PORT).partition(":")
+        host = self.node.listen_address(REPLICATION_PORT).host
         return [
             f"--innodb-flush-log-at-trx-commit={self.options.innodb_flush_log_at_trx_commit}",
-            "--innodb-autoinc-lock-mode=2",
+            "--innodb-autoinc-lock-mode=2",  # Galera requires this lock mode, and the row format below.
             "--binlog-format=ROW",
             "--wsrep-on=ON",
             "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
@@ -88,7 +96,7 @@ class Galera(MariaDb):
 def _recover_position(command: list[str]) -> str:
     """Return the last commit that a crashed server has kept, so that it copies only what it has missed."""
     result = subprocess.run([*command, "--wsrep-recover"], check=False, capture_output=True, text=True)
-    match = POSITION.search(result.stderr)
+    match = RECOVERED_POSITION.search(result.stderr)
     if not match:
-        raise RunError(f"mariadbd could not recover after a crash: {result.stderr.strip()[-500:]}")
+        raise RunError(f"mariadbd could not recover after a crash: {result.stderr.strip()[-MAX_STDERR_CHARS:]}")
     return match[1]

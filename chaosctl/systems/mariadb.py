@@ -1,4 +1,7 @@
-"""MariaDB: a single server with a small data folder and real fsync.
+"""MariaDB: a single server with a small data folder and real fsync. `sql.py` has the operations of its clients.
+
+chaosctl also starts MariaDB as storage for a built-in pattern, and as the database of a user's application. Both reuse
+the constants here, `folder_options` and `install_db`.
 
 P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses updates, and reads are not repeatable.
 """
@@ -7,8 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.linux.programs import find_program
-from chaosctl.linux.users import make_data, run_as
-from chaosctl.systems.sql import TABLES, SqlSystem
+from chaosctl.linux.users import initialize_data_folder, run_as
+from chaosctl.systems.sql import CREATE_TABLES, SqlSystem, WriteKind
 from chaosctl.systems.system import Options
 
 if TYPE_CHECKING:
@@ -22,6 +25,7 @@ SETTINGS = (
     "--innodb-flush-log-at-trx-commit=1",
     "--performance-schema=OFF",
 )
+"""Flags of every MariaDB server that chaosctl starts: little memory and disk, and a sync for each commit."""
 
 PROGRAMS = {"mariadbd": "mariadb-server", "mariadb-install-db": "mariadb-server"}
 DRIVERS = {"pymysql": "pymysql"}
@@ -30,11 +34,11 @@ DRIVERS = {"pymysql": "pymysql"}
 USER = "chaosctl"
 """Clients need no password, so this user may use one database only."""
 
-SET_UP = (
+SETUP_STATEMENTS = (
     "FLUSH PRIVILEGES",  # Loads the grant tables, which bootstrap mode skips.
     "CREATE DATABASE chaosctl",
     "USE chaosctl",
-    *TABLES,
+    *CREATE_TABLES,
     f"CREATE USER {USER}@'%'",
     f"GRANT ALL ON chaosctl.* TO {USER}@'%'",
 )
@@ -57,7 +61,7 @@ class MariaDb(SqlSystem):
     ports: ClassVar[tuple[int, ...]] = (PORT,)
     is_cluster: ClassVar[bool] = False
     failure_timeout_s: ClassVar[float] = 1.0  # InnoDB's shortest timeout for locks.
-    upserts: ClassVar[dict[str, str]] = {
+    upserts: ClassVar[dict[WriteKind, str]] = {
         "append": "INSERT INTO objects VALUES (%s, %s) "
         "ON DUPLICATE KEY UPDATE content = CONCAT(content, VALUES(content))",
         "w": "INSERT INTO objects VALUES (%s, %s) ON DUPLICATE KEY UPDATE content = VALUES(content)",
@@ -67,15 +71,18 @@ class MariaDb(SqlSystem):
 
     @classmethod
     def isolation_level(cls, options: MariaDbOptions) -> str:
-        is_snapshot = options.innodb_snapshot_isolation and options.isolation == "repeatable-read"
-        return "snapshot-isolation" if is_snapshot else options.isolation
+        """Return the isolation level that the checks hold the server to."""
+        if options.innodb_snapshot_isolation and options.isolation == "repeatable-read":
+            return "snapshot-isolation"
+        return options.isolation
 
     def start(self) -> list[list[str]]:
+        """Return the command of the server. On the first start, create its database."""
         folder = Path(self.node.folder, "mariadb")
         if not folder.exists():
             _create_database(folder)
 
-        host, _, port = self.node.listen(PORT).partition(":")
+        host, port = self.node.listen_address(PORT)
         arguments = [
             f"--bind-address={host}",
             f"--port={port}",
@@ -91,10 +98,10 @@ class MariaDb(SqlSystem):
     def connect(self) -> "Connection[Any]":
         import pymysql  # noqa: PLC0415 - an optional dependency.
 
-        host, _, port = self.node.listen(PORT).partition(":")
+        host, port = self.node.listen_address(PORT)
         return pymysql.connect(
             host=host,
-            port=int(port),
+            port=port,
             user=USER,
             database="chaosctl",
             connect_timeout=2,
@@ -105,20 +112,23 @@ class MariaDb(SqlSystem):
 
 
 def folder_options(folder: Path) -> list[str]:
-    """Return the options for a private data folder. Servers that share /tmp delete each other's temporary tables."""
+    """Return the options that keep all files of a server in one folder.
+
+    That includes temporary files: servers that share /tmp delete each other's temporary tables.
+    """
     return ["--no-defaults", f"--datadir={folder}", f"--tmpdir={folder}"]
 
 
 def install_db(folder: Path, *arguments: str) -> None:
     """Create a data directory. It holds no user data yet, so commits are not synced."""
-    defaults = "--skip-test-db --skip-name-resolve --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0"
-    command = [find_program("mariadb-install-db"), *folder_options(folder), *arguments, *defaults.split()]
-    make_data(folder, "mysql", command)
+    flags = ["--skip-test-db", "--skip-name-resolve", "--innodb-log-file-size=4M", "--innodb-flush-log-at-trx-commit=0"]
+    command = [find_program("mariadb-install-db"), *folder_options(folder), *arguments, *flags]
+    initialize_data_folder(folder, "mysql", command)
 
 
 def _create_database(folder: Path) -> None:
     """Create a data directory with the clients' user and tables."""
     install_db(folder)
     bootstrap = [find_program("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
-    script = "".join(f"{statement};\n" for statement in SET_UP)
-    make_data(folder, "mysql", bootstrap, script)
+    script = "".join(f"{statement};\n" for statement in SETUP_STATEMENTS)
+    initialize_data_folder(folder, "mysql", bootstrap, script)

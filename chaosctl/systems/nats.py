@@ -1,5 +1,8 @@
 """NATS JetStream: a stream of messages with a copy on each node, on Raft (NATS manual, "JetStream Clustering").
 
+The stream serves as a set: `add` publishes an element, and `read` replays the stream from its start. So a message that
+was acknowledged and then lost shows up as a missing element.
+
 K. Kingsbury, "Jepsen: NATS 2.12.1" (2025): a server acknowledges messages before they are on its disk.
 """
 
@@ -14,9 +17,15 @@ from chaosctl.systems.system import Options, Refused, System
 if TYPE_CHECKING:
     from nats.aio.client import Client as Connection
 
-CLIENT_PORT, PEER_PORT = 4222, 6222
+CLIENT_PORT = 4222
+PEER_PORT = 6222
 
-STREAM = "set"
+STREAM_NAME = "set"
+"""Also the one subject that the stream stores."""
+
+TERM_AND_VOTE_FILE = "jetstream/jetstream/$SYS/_js_/S-*/tav.idx"
+"""Raft's state for the stream, below a node's folder. It starts with the term, which the API does not reveal."""
+TERM_BYTES = 8
 
 T = TypeVar("T")
 
@@ -39,7 +48,9 @@ class Nats(System):
     defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
     Options = NatsOptions
     options: NatsOptions
-    since: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
+    minimum_versions: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
+    _is_first_start: bool
+    """Set by `start`: False when the node restarts after a crash."""
 
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
@@ -50,47 +61,55 @@ class Nats(System):
             "listen": node.listen(CLIENT_PORT),
             "jetstream": {"store_dir": f"{node.folder}/jetstream"},
         }
-        if routes:
+        if routes:  # A single server is no cluster.
             addresses = {"listen": node.listen(PEER_PORT), "advertise": node.address(PEER_PORT)}
             settings["cluster"] = {"name": "chaosctl", "routes": routes, **addresses}
-        if self.options != NatsOptions():  # Older servers do not know this key.
+        if self.options != NatsOptions():  # Servers before 2.10 do not know this key, so omit the default.
             settings["jetstream"]["sync_interval"] = self.options.sync_interval
-        file = Path(node.folder, "nats.conf")
-        self._is_new = not file.exists()
-        file.write_text(json.dumps(settings))  # NATS's configuration format is a superset of JSON.
-        return [["nats-server", "--config", str(file)]]
+
+        config_file = Path(node.folder, "nats.conf")
+        self._is_first_start = not config_file.exists()
+        config_file.write_text(json.dumps(settings))  # NATS's configuration format is a superset of JSON.
+        return [["nats-server", "--config", str(config_file)]]
 
     def connect(self) -> "_Client":
         return _Client(self.node.listen(CLIENT_PORT), self.timeout)
 
     def is_ready(self, client: "_Client") -> bool:
-        """Create the stream if needed, and return whether this replica is up to date. On first start, all must be."""
+        """Create the stream if needed, and return whether this replica is up to date.
+
+        On the first start, all replicas must be up to date, so that the run begins with a complete cluster. After a
+        crash only this one must be, because a fault may still keep others down.
+        """
         replicas = len(self.node.names)
-        client.run(client.stream.add_stream(name=STREAM, subjects=[STREAM], num_replicas=replicas, storage="file"))
-        cluster = client.run(client.stream.stream_info(STREAM)).cluster
+        client.run(
+            client.jetstream.add_stream(name=STREAM_NAME, subjects=[STREAM_NAME], num_replicas=replicas, storage="file")
+        )
+        cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
         if cluster is None:  # A single server.
             return True
-        up_to_date = {cluster.leader, *(replica.name for replica in cluster.replicas or () if replica.current)}
-        return up_to_date.issuperset(self.node.names if self._is_new else [self.node.name])
+        up_to_date = {replica.name for replica in cluster.replicas or () if replica.current}
+        up_to_date.add(cluster.leader)  # `replicas` lists only the followers.
+        required = self.node.names if self._is_first_start else [self.node.name]
+        return up_to_date.issuperset(required)
 
     def term_led(self, client: "_Client") -> int | None:
         """Return Raft's term if this server leads the stream."""
-        cluster = client.run(client.stream.stream_info(STREAM)).cluster
-        if cluster is None:
+        cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
+        if cluster is None:  # A single server always leads.
             return 1
         if cluster.leader != self.node.name:
             return None
-        # The stream info has no term. Raft's "term and vote" file starts with it.
-        (state,) = Path(self.node.folder).glob("jetstream/jetstream/$SYS/_js_/S-*/tav.idx")
-        return int.from_bytes(state.read_bytes()[:8], "little")
+        (file,) = Path(self.node.folder).glob(TERM_AND_VOTE_FILE)
+        return int.from_bytes(file.read_bytes()[:TERM_BYTES], "little")
 
     def add(self, client: "_Client", element: int) -> None:
         """Publish a message, and wait for the acknowledgement."""
-        client.run(client.stream.publish(STREAM, json.dumps(element).encode()))
+        client.run(client.jetstream.publish(STREAM_NAME, json.dumps(element).encode()))
 
     def read(self, client: "_Client") -> list[int]:
         """Return all messages, as one of the servers has them."""
-        return client.run(_all_messages(client.stream))
+        return client.run(_read_all_messages(client.jetstream))
 
 
 class _Client:
@@ -102,9 +121,9 @@ class _Client:
         self._runner = asyncio.Runner()
         self._timeout = timeout
         self._connection: Connection = self.run(
-            nats.connect(f"nats://{address}", allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore)
+            nats.connect(f"nats://{address}", allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore_error)
         )
-        self.stream = self._connection.jetstream(timeout=timeout)
+        self.jetstream = self._connection.jetstream(timeout=timeout)
 
     def run(self, request: Coroutine[Any, Any, T]) -> T:
         """Run a request. Raises Refused if no server received it. Any other error closes the client."""
@@ -119,15 +138,21 @@ class _Client:
             raise
 
 
-async def _ignore(_error: Exception) -> None:
+async def _ignore_error(_error: Exception) -> None:
     """Suppress the client's error log. The failing request raises the error anyway."""
 
 
-async def _all_messages(stream: Any) -> list[int]:
-    arrived: asyncio.Queue[Any] = asyncio.Queue()
-    subscription = await stream.subscribe(STREAM, ordered_consumer=True, cb=arrived.put)
-    state = await subscription.consumer_info()
-    count = state.delivered.consumer_seq + state.num_pending  # The server pushes all of these.
-    elements = [json.loads((await arrived.get()).data) for _ in range(count)]
+async def _read_all_messages(jetstream: Any) -> list[int]:
+    """Subscribe to the stream from its start, and return the elements that it had at that moment."""
+    inbox: asyncio.Queue[Any] = asyncio.Queue()
+    subscription = await jetstream.subscribe(STREAM_NAME, ordered_consumer=True, cb=inbox.put)
+    consumer = await subscription.consumer_info()
+    # The server has been sending since we subscribed. The total is what it has sent plus what it has yet to send.
+    message_count = consumer.delivered.consumer_seq + consumer.num_pending
+
+    elements = []
+    for _ in range(message_count):
+        message = await inbox.get()
+        elements.append(json.loads(message.data))
     await subscription.unsubscribe()
     return elements

@@ -1,5 +1,8 @@
 """RabbitMQ: one queue with a copy on each node (RabbitMQ manual, "Classic Queue Mirroring", "Quorum Queues").
 
+An enqueue succeeds when the broker has confirmed its message, and a dequeue takes one without an acknowledgement. The
+nodes find each other through Erlang's port mapper at a fixed port, so each needs a network of its own.
+
 K. Kingsbury, "Jepsen: RabbitMQ" (2014): a mirrored queue loses confirmed messages when a partition heals.
 """
 
@@ -8,21 +11,31 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from chaosctl.linux.ports import split_address
 from chaosctl.linux.programs import find_program
-from chaosctl.systems.system import VERSION, Options, System
+from chaosctl.systems.system import VERSION_PATTERN, Options, System
 
 if TYPE_CHECKING:
     from amqp import Channel
 
-CLIENT_PORT, PEER_PORT, EPMD_PORT = 5672, 25672, 4369
-"""Erlang's port mapper tells nodes where others listen. Each node has one of its own, in its own network."""
+CLIENT_PORT = 5672
+PEER_PORT = 25672
+EPMD_PORT = 4369
+"""Erlang's port mapper, which tells other nodes where this one listens."""
 
-QUEUE = "queue"
+PERSISTENT = 2
+"""The delivery mode of a message that the broker writes to its disk."""
 
-TICK_S = 8
+NO_PLUGINS = "[]."
+"""The content of the file that lists the enabled plugins: an empty Erlang list."""
+
+QUEUE_NAME = "queue"
+
+NET_TICK_S = 8
 """Erlang's net_ticktime. A node counts as down after 75 % to 125 % of this time without traffic."""
 
-ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {TICK_S} -setcookie chaosctl"
+ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie chaosctl"
+"""One scheduler thread (+S), the tick time, and the shared secret ("cookie") with which nodes admit each other."""
 
 
 class RabbitMqOptions(Options, frozen=True):
@@ -44,40 +57,45 @@ class RabbitMq(System):
     drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
-    failure_timeout_s = TICK_S * 0.75
+    failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions
     options: RabbitMqOptions
+    _is_first_start: bool
+    """Set by `start`: False when the node restarts after a crash."""
 
     def start(self) -> list[list[str]]:
         """Return the command of a node. The nodes form a cluster at their first start."""
         folder = Path(self.node.folder)
-        self._is_new = not (folder / "rabbitmq.conf").exists()
-        if self._is_new:
-            (folder / "plugins").write_text("[].")
+        self._is_first_start = not (folder / "rabbitmq.conf").exists()
+        if self._is_first_start:
+            (folder / "plugins").write_text(NO_PLUGINS)
             (folder / "definitions.json").write_text(json.dumps(_definitions()))
-            (folder / "rabbitmq.conf").write_text("\n".join(self._settings()) + "\n")
+            (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines()) + "\n")
         variables = folder_variables(folder) | {
-            "RABBITMQ_NODENAME": self._name(self.node.name),
+            "RABBITMQ_NODENAME": self._erlang_name(self.node.name),
             "RABBITMQ_USE_LONGNAME": "true",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
         }
-        return [["env", *(f"{name}={value}" for name, value in variables.items()), str(server_program())]]
+        assignments = [f"{name}={value}" for name, value in variables.items()]
+        return [["env", *assignments, str(server_program())]]
 
-    def _settings(self) -> list[str]:
-        members = enumerate(self.node.names, 1)
-        return [
+    def _config_lines(self) -> list[str]:
+        lines = [
             f"listeners.tcp.1 = {self.node.listen(CLIENT_PORT)}",
             "loopback_users = none",
             "log.console.level = warning",
             f"load_definitions = {self.node.folder}/definitions.json",
             f"cluster_partition_handling = {self.options.partition_handling}",
             "cluster_formation.peer_discovery_backend = classic_config",
-            *(f"cluster_formation.classic_config.nodes.{number} = {self._name(name)}" for number, name in members),
         ]
+        for number, name in enumerate(self.node.names, start=1):
+            lines.append(f"cluster_formation.classic_config.nodes.{number} = {self._erlang_name(name)}")
+        return lines
 
-    def _name(self, node: str) -> str:
-        return f"rabbit@{self.node.address(PEER_PORT, node).partition(':')[0]}"
+    def _erlang_name(self, node: str) -> str:
+        host = split_address(self.node.address(PEER_PORT, node)).host
+        return f"rabbit@{host}"
 
     def connect(self) -> "Channel":
         """Return a channel on which this node confirms messages."""
@@ -95,33 +113,35 @@ class RabbitMq(System):
 
     def is_ready(self, client: "Channel") -> bool:
         """Check that the queue exists. On first start, the first node declares it once all nodes listen."""
-        if self._is_new and self.node.name == self.node.names[0]:
-            for name in self.node.names:
-                host, port = self.node.address(CLIENT_PORT, name).split(":")
-                socket.create_connection((host, int(port)), self.timeout).close()
-            kind = {"x-queue-type": "quorum"} if self.options.queue == "quorum" else {}
-            client.queue_declare(QUEUE, durable=True, auto_delete=False, arguments=kind)
-        client.queue_declare(QUEUE, passive=True)
+        if self._is_first_start and self.node.is_first:
+            self._create_queue(client)
+        client.queue_declare(QUEUE_NAME, passive=True)  # Raises if there is no such queue.
         return True
 
-    def enqueue(self, client: "Channel", value: Any) -> None:
+    def _create_queue(self, client: "Channel") -> None:
+        """Declare the queue. Raises OSError until all nodes listen: a node that joins later would get no copy."""
+        for name in self.node.names:
+            socket.create_connection(split_address(self.node.address(CLIENT_PORT, name)), self.timeout).close()
+        arguments = {"x-queue-type": "quorum"} if self.options.queue == "quorum" else {}
+        client.queue_declare(QUEUE_NAME, durable=True, auto_delete=False, arguments=arguments)
+
+    def enqueue(self, client: "Channel", value: object) -> None:
         """Publish a message, and wait until the queue has confirmed it."""
         from amqp import Message  # noqa: PLC0415
 
+        message = Message(json.dumps(value), delivery_mode=PERSISTENT)
         # Without `mandatory`, RabbitMQ also confirms messages that reach no queue.
-        client.basic_publish_confirm(
-            Message(json.dumps(value), delivery_mode=2), routing_key=QUEUE, mandatory=True, confirm_timeout=self.timeout
-        )
+        client.basic_publish_confirm(message, routing_key=QUEUE_NAME, mandatory=True, confirm_timeout=self.timeout)
 
-    def dequeue(self, client: "Channel") -> Any:
+    def dequeue(self, client: "Channel") -> object:
         """Return the next message; None if there is none."""
-        message = client.basic_get(QUEUE, no_ack=True)
+        message = client.basic_get(QUEUE_NAME, no_ack=True)
         return None if message is None else json.loads(message.body)
 
     @classmethod
     def version(cls) -> str:
         """Read the version from the installation path, because running the program would start a server."""
-        match = VERSION.search(str(server_program()))
+        match = VERSION_PATTERN.search(str(server_program()))
         return match[0] if match else ""
 
 
@@ -139,7 +159,11 @@ def folder_variables(folder: Path) -> dict[str, str]:
 
 
 def server_program() -> Path:
-    """Return the program itself. Debian's command is a wrapper that changes the user."""
+    """Return the path of the script that really starts the server.
+
+    On Debian, the command is a link to a wrapper that switches to the user rabbitmq. The real script is in the
+    wrapper's folder.
+    """
     return (Path(find_program("rabbitmq-server")).resolve().parent / "rabbitmq-server").resolve()
 
 

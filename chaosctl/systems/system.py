@@ -5,26 +5,35 @@
         def connect(self): ...                # a client of this node
         def read(self, client, key): ...      # one method per operation of a workload
 
-chaosctl calls `start`, then `setup` (first start only), polls `is_ready`, and then calls operations and `term_led`.
+Each node has an *adapter*, a process of chaosctl that holds one instance of the class. It runs the commands from
+`start`, calls `setup` (first start only), and polls `is_ready`. Then it calls one method for each operation of a
+client, and asks `term_led` whether the node is the leader.
 
-An operation that returns has succeeded. It raises Refused if it has certainly changed nothing, such as a `cas` that
-finds another value. Any other exception makes it indeterminate, and the next operation gets a new client.
+An operation can end in three ways:
+
+- It returns: it has succeeded.
+- It raises Refused: it has certainly changed nothing, such as a compare-and-set that finds another value.
+- It raises anything else: it is *indeterminate*, so the checks allow that it took effect or that it did not. The next
+  operation gets a new client.
+
+`load_system` finds the class of a built-in system, or loads one from the user's file.
 """
 
 import importlib
 import re
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, ClassVar
 
 import msgspec
 
 from chaosctl.errors import BadInput
+from chaosctl.linux.ports import Address, split_address
 from chaosctl.linux.programs import find_program, parse_version
 from chaosctl.node.messages import ErrorCode
-from chaosctl.registry import activate_file, is_own_file, load, load_own
+from chaosctl.registry import load, load_user_object
 from chaosctl.systems import SYSTEMS
+from chaosctl.user_code import activate_file, is_user_file
 
 DEFAULT_FAILURE_TIMEOUT_S = 0.05
 """Assumed for programs whose timeouts are unknown. Few use shorter ones."""
@@ -32,17 +41,18 @@ DEFAULT_FAILURE_TIMEOUT_S = 0.05
 LEADER_EVENTS = ("became_leader", "stepped_down")
 """The events that chaosctl records for a system that implements `term_led`."""
 
-READ_ONLY = ("read", "audit")
+READ_ONLY_OPERATIONS = ("read", "audit")
 """Operations that change nothing, so they are never indeterminate."""
 
 VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acquire": "token", "txn": "txn"}
 """Operations that return a value, with its field in the answer to the client."""
 
-VERSION = re.compile(r"\d+\.[\w.+-]+")
+VERSION_PATTERN = re.compile(r"\d+\.[\w.+-]+")
+VERSION_TIMEOUT_S = 10
 
 
 class Refused(Exception):
-    """The operation was certainly not done. A client that `is_broken` is not used again.
+    """The operation was certainly not done. With `is_broken`, the client is not used again.
 
     The default `code` counts as an outage. A healthy server that says no, as for a held lock, is PRECONDITION_FAILED.
     """
@@ -51,14 +61,14 @@ class Refused(Exception):
         super().__init__(text)
         self.code = ErrorCode.TEMPORARILY_UNAVAILABLE if code is None else code
         self.is_broken = is_broken
-        self.is_ambiguous = code is None
+        self.has_default_code = code is None  # If so, the adapter may remind the author to choose a code.
 
 
 class Indeterminate(Exception):
     """The operation may have been done, or may still be done."""
 
 
-class Node(msgspec.Struct, frozen=True):
+class ServerNode(msgspec.Struct, frozen=True):
     """One node of a system. Ports are identified by the server's default numbers, and mapped to free ports."""
 
     name: str
@@ -67,7 +77,9 @@ class Node(msgspec.Struct, frozen=True):
     folder: str
     """The data directory, which survives crashes."""
     listening: dict[int, str]
+    """For each port, the "host:port" where this node listens."""
     addresses: dict[str, dict[int, str]]
+    """For each node and port, the "host:port" through which others reach it, and where faults apply."""
     password: str = ""
     """Random, the same on all nodes, and masked in results."""
 
@@ -76,13 +88,30 @@ class Node(msgspec.Struct, frozen=True):
         """The names of all other nodes."""
         return [name for name in self.names if name != self.name]
 
+    @property
+    def is_first(self) -> bool:
+        """Whether this is the first of `names`, which usually creates the cluster."""
+        return self.name == self.names[0]
+
+    def number_of(self, node: str) -> int:
+        """Return the position of a node in `names`, counted from 1."""
+        return self.names.index(node) + 1
+
     def listen(self, port: int) -> str:
         """Return address and port where this node listens, such as `127.0.0.1:14001`."""
         return self.listening[port]
 
-    def address(self, port: int, node: str = "") -> str:
+    def listen_address(self, port: int) -> Address:
+        """Return the same as `listen`, as a host and a port number."""
+        return split_address(self.listening[port])
+
+    def address(self, port: int, node: str | None = None) -> str:
         """Return where other nodes reach a node, by default this one. It differs from where the node listens."""
         return self.addresses[node or self.name][port]
+
+    def route_to(self, port: int, node: str) -> str:
+        """Return where this node reaches a node: itself directly, and any other through the faults."""
+        return self.listen(port) if node == self.name else self.address(port, node)
 
 
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -94,7 +123,7 @@ class System:
 
     programs: ClassVar[dict[str, str]] = {}
     """Required programs, each with its Debian package. The first one provides the version."""
-    asks_version: ClassVar[str] = "--version"
+    version_argument: ClassVar[str] = "--version"
     """The argument that makes the first program print its version."""
     drivers: ClassVar[dict[str, str]] = {}
     """Required Python modules, each with its pip requirement."""
@@ -105,14 +134,17 @@ class System:
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
-    """The shortest silence after which nodes consider a peer down. Longer stalls of the machine can affect the verdict.
+    """The shortest silence after which nodes consider a peer down.
+
+    If the machine itself stalls for longer, nodes may react as they would to a fault, which can affect the verdict.
     """
     is_private: ClassVar[bool] = True
     """Whether the nodes get a network of their own. Other users cannot reach it, and it reaches nothing else."""
     defaults: ClassVar[dict[str, str]] = {}
     """Defaults for `start_timeout` and `network` in `[system.service]`."""
     Options: ClassVar[type[Options]] = Options
-    since: ClassVar[dict[str, str]] = {}
+    """The keys of `[system.service.options]`."""
+    minimum_versions: ClassVar[dict[str, str]] = {}
     """Options that older servers lack, each with the first version that has it."""
     max_clients: ClassVar[int] = 64
     """Operations under way at one node; more wait. PostgreSQL accepts only 100 connections."""
@@ -121,17 +153,22 @@ class System:
     working_folder: str | None = None
     """Where the programs start. Default: the node's data folder."""
 
-    def __init__(self, node: Node, options: Any, timeout: float) -> None:
+    def __init__(self, node: ServerNode, options: Any, timeout: float) -> None:
         self.node = node
         self.options = options  # An instance of `Options`. Subclasses narrow its type.
         self.timeout = timeout
+
+    # What a subclass implements, beside one method for each operation.
 
     def start(self) -> Sequence[Sequence[str]]:
         """Return the commands that start this node, also after a crash. Each must stay in the foreground."""
         raise NotImplementedError
 
     def connect(self) -> Any:
-        """Return a client of this node, for one operation at a time. It must never repeat a request by itself."""
+        """Return a client of this node, for one operation at a time. It must never repeat a request by itself.
+
+        A hidden retry could apply one operation twice, and the checks would blame the server for that.
+        """
         raise NotImplementedError
 
     def setup(self, client: Any) -> None:
@@ -145,12 +182,16 @@ class System:
         """Return the term in which this node leads; None if it does not. Later leaders have higher terms."""
         raise NotImplementedError
 
+    # How the adapter finds and interprets operations. Only HTTP services override these.
+
     def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
         """Return the method that does a client's request, and its arguments after the client."""
         method = getattr(self, operation["type"], None)
         if method is None:
             raise Refused(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
-        return method, [value for name, value in operation.items() if name not in ("type", "msg_id")]
+        # The fields are passed by position: {"type": "write", "key": 1, "value": 2} calls `write(client, 1, 2)`.
+        arguments = [value for name, value in operation.items() if name not in ("type", "msg_id")]
+        return method, arguments
 
     def value_field(self, operation: str) -> str | None:
         """Return the field of the answer that holds an operation's value, or None if it has no value."""
@@ -158,11 +199,13 @@ class System:
 
     def is_read_only(self, operation: str) -> bool:
         """Return whether an operation changes nothing, so that it may count as failed if its result is unknown."""
-        return operation in READ_ONLY
+        return operation in READ_ONLY_OPERATIONS
 
     def query(self, client: Any, source: Any, answer: str) -> list[Any]:
         """Return the values of a query in `[expect]`. Only the services of an application implement this."""
         raise NotImplementedError
+
+    # What chaosctl asks before a run.
 
     @classmethod
     def has_leader(cls) -> bool:
@@ -175,45 +218,54 @@ class System:
         return ""
 
     @classmethod
-    def missing(cls) -> str:
-        """Return the command that installs what is missing; empty if nothing is."""
+    def install_command(cls) -> str | None:
+        """Return the shell command that installs the missing programs and drivers, or None if nothing is missing."""
         packages = [package for program, package in cls.programs.items() if not find_program(program)]
-        drivers = [name for module, name in cls.drivers.items() if not _can_import(module)]
+        requirements = [requirement for module, requirement in cls.drivers.items() if not _can_import(module)]
         commands = []
         if packages:
             commands.append("apt-get install " + " ".join(dict.fromkeys(packages)))
-        if drivers:
-            commands.append("pip install " + " ".join(dict.fromkeys(drivers)))
-        return " && ".join(commands)
+        if requirements:
+            commands.append("pip install " + " ".join(dict.fromkeys(requirements)))
+        return " && ".join(commands) if commands else None
 
     @classmethod
-    def too_old_for(cls, options: Mapping[str, Any]) -> str:
-        """Return why the installed server cannot have these options; empty if it can."""
-        for name, first in cls.since.items():
-            installed = cls.version() if options.get(name) else ""
-            if installed and parse_version(installed) < parse_version(first):
-                return f"{name}: needs {next(iter(cls.programs))} {first} or newer, but {installed} is installed."
-        return ""
+    def why_too_old_for(cls, options: Mapping[str, object]) -> str | None:
+        """Return why the installed server does not support these options, or None if it does."""
+        for option, minimum in cls.minimum_versions.items():
+            if not options.get(option):
+                continue
+            installed = cls.version()
+            if installed and parse_version(installed) < parse_version(minimum):
+                server, *_ = cls.programs
+                return f"{option}: needs {server} {minimum} or newer, but {installed} is installed."
+        return None
 
     @classmethod
     def version(cls) -> str:
         """Return the version of the installed server, or "" if unknown."""
         if not cls.programs:
             return ""
-        command = [find_program(next(iter(cls.programs))), cls.asks_version]
-        with suppress(OSError, subprocess.TimeoutExpired):
-            result = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=10)
-            if match := VERSION.search(result.stdout.decode(errors="replace")):
-                return match[0]
-        return ""
+        server, *_ = cls.programs
+        command = [find_program(server), cls.version_argument]
+        try:
+            result = subprocess.run(
+                command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=VERSION_TIMEOUT_S
+            )
+        except (OSError, subprocess.TimeoutExpired):
+            return ""
+        match = VERSION_PATTERN.search(result.stdout.decode(errors="replace"))
+        return match[0] if match else ""
 
 
 def load_system(kind: str) -> type[System]:
     """Return a built-in system, or load the user's from a Python file. Raises BadInput if that file is invalid."""
-    if not is_own_file(kind):
-        return load(SYSTEMS[kind])  # type: ignore[no-any-return]
+    if not is_user_file(kind):
+        built_in: type[System] = load(SYSTEMS[kind])
+        return built_in
+
     activate_file(kind)
-    system: type[System] = load_own(kind, "class that derives from System", _is_system)
+    system: type[System] = load_user_object(kind, "class that derives from System", _is_system)
     for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
         declared = getattr(system, name, None)
         if not declared or not isinstance(declared, tuple):

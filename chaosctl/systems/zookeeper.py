@@ -1,13 +1,15 @@
 """ZooKeeper: a tree of small values with one leader (ZooKeeper manual, "Consistency Guarantees").
 
 K. Kingsbury, "Jepsen: Zookeeper" (2013): writes are linearizable. A node answers reads from its own copy, which may be
-old, unless the client asks for a `sync` first. The leader answers that alone, even an old one (ZOOKEEPER-1675).
+old, unless the client asks for a `sync` first. Even that is not always enough. The leader answers a `sync` without
+asking a majority, so a leader that does not know that it was replaced still returns old data (ZOOKEEPER-1675).
 """
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import TYPE_CHECKING, ClassVar, NamedTuple
 
+from chaosctl.linux.ports import split_address
 from chaosctl.linux.programs import find_program
 from chaosctl.node.messages import ErrorCode
 from chaosctl.systems.system import Options, Refused, System
@@ -15,16 +17,31 @@ from chaosctl.systems.system import Options, Refused, System
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
 
-CLIENT_PORT, PEER_PORT, ELECTION_PORT = 2181, 2888, 3888
+CLIENT_PORT = 2181
+PEER_PORT = 2888
+ELECTION_PORT = 3888
 
-TICK_MS, SYNC_TICKS = 500, 10
-"""A server stops serving after SYNC_TICKS ticks without its leader or, as the leader, without a majority."""
+TICK_MS = 500
+"""ZooKeeper's unit of time."""
+
+INIT_TICKS = 20
+"""How long a follower may take to connect to its leader and catch up."""
+
+SYNC_TICKS = 10
+"""A server stops serving after this many ticks without its leader or, as the leader, without a majority."""
 
 SESSION_TIMEOUT_S = 10.0
 
+JAVA_FLAGS = "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzookeeper.root.logger=WARN,CONSOLE"
+"""Little memory and a quick start, because all servers share one machine."""
+
 
 class Sessions(NamedTuple):
-    """Two sessions with one server. A session is FIFO, so in a shared one a blocked write would hold up all reads."""
+    """Two sessions with one server.
+
+    A session answers its requests in order. In a single session, a write that waits for a majority would hold up all
+    later reads.
+    """
 
     reads: "KazooClient"
     writes: "KazooClient"
@@ -44,7 +61,7 @@ class ZooKeeper(System):
 
     programs: ClassVar[dict[str, str]] = {"zkServer.sh": "zookeeper"}
     drivers: ClassVar[dict[str, str]] = {"kazoo": "kazoo"}
-    asks_version = "version"
+    version_argument = "version"
     ports = (CLIENT_PORT, PEER_PORT, ELECTION_PORT)
     workloads = ("key-value",)
     failure_timeout_s = TICK_MS * SYNC_TICKS / 1000
@@ -53,43 +70,42 @@ class ZooKeeper(System):
     Options = ZooKeeperOptions
     options: ZooKeeperOptions
     _sessions: "Sessions | None" = None
+    """Opened by the first call of `connect`."""
 
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
-        node = self.node
         folder = Path(self.node.folder)
-        host, port = node.listen(CLIENT_PORT).split(":")
-        settings = {
-            "dataDir": folder,
+        config_file = folder / "zoo.cfg"
+        (folder / "myid").write_text(str(self.node.number_of(self.node.name)))
+        config_file.write_text("".join(f"{name}={value}\n" for name, value in self._settings().items()))
+
+        variables = ["JMXDISABLE=true", f"SERVER_JVMFLAGS={JAVA_FLAGS}"]
+        return [["env", *variables, find_program("zkServer.sh"), "start-foreground", str(config_file)]]
+
+    def _settings(self) -> dict[str, object]:
+        node = self.node
+        host, port = node.listen_address(CLIENT_PORT)
+        settings: dict[str, object] = {
+            "dataDir": node.folder,
             "clientPortAddress": host,
             "clientPort": port,
             "tickTime": TICK_MS,
-            "initLimit": 20,
+            "initLimit": INIT_TICKS,
             "syncLimit": SYNC_TICKS,
             "admin.enableServer": "false",
-            **{f"server.{number}": self._member(name) for number, name in enumerate(node.names, 1)},
         }
-        (folder / "myid").write_text(str(node.names.index(node.name) + 1))
-        (folder / "zoo.cfg").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-        java = "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzookeeper.root.logger=WARN,CONSOLE"
-        variables = ["JMXDISABLE=true", f"SERVER_JVMFLAGS={java}"]
-        return [["env", *variables, find_program("zkServer.sh"), "start-foreground", str(folder / "zoo.cfg")]]
-
-    def _member(self, name: str) -> str:
-        """Return a server's address and its two ports. A server listens where its own line says."""
-        _host, _, election_port = self._address(ELECTION_PORT, name).partition(":")
-        return f"{self._address(PEER_PORT, name)}:{election_port}"
-
-    def _address(self, port: int, name: str) -> str:
-        return self.node.listen(port) if name == self.node.name else self.node.address(port, name)
+        for name in node.names:  # A server listens where its own line says, and reaches the others through theirs.
+            election_port = split_address(node.route_to(ELECTION_PORT, name)).port
+            settings[f"server.{node.number_of(name)}"] = f"{node.route_to(PEER_PORT, name)}:{election_port}"
+        return settings
 
     def connect(self) -> Sessions:
         """Return the sessions of this node's clients. All threads share them, and they connect again by themselves."""
         if self._sessions is None:
-            self._sessions = Sessions(self._session(), self._session())
+            self._sessions = Sessions(self._open_session(), self._open_session())
         return self._sessions
 
-    def _session(self) -> "KazooClient":
+    def _open_session(self) -> "KazooClient":
         from kazoo.client import KazooClient  # noqa: PLC0415 - an optional dependency.
 
         client = KazooClient(self.node.listen(CLIENT_PORT), timeout=SESSION_TIMEOUT_S)
@@ -97,16 +113,18 @@ class ZooKeeper(System):
         return client
 
     def is_ready(self, sessions: Sessions) -> bool:
-        """Return whether a majority of servers answers."""
+        """Return True once this server is in touch with a leader. Until then the `sync` raises: it is not ready."""
         sessions.reads.sync_async("/").get(timeout=self.timeout)
         return True
 
     def term_led(self, sessions: Sessions) -> int | None:
-        """Return the epoch in which this server leads."""
-        leads = "Mode: leader" in sessions.reads.command(b"srvr")
-        return int(Path(self.node.folder, "version-2", "currentEpoch").read_text()) if leads else None
+        """Return the epoch, ZooKeeper's number for a leader's term, if this server leads."""
+        if "Mode: leader" not in sessions.reads.command(b"srvr"):
+            return None
+        return int(Path(self.node.folder, "version-2", "currentEpoch").read_text())
 
-    def read(self, sessions: Sessions, key: Any) -> Any:
+    def read(self, sessions: Sessions, key: object) -> object:
+        """Return the value of a key, or None. The `_async` calls are the only ones that can have a timeout."""
         from kazoo.exceptions import NoNodeError  # noqa: PLC0415
 
         if self.options.sync:
@@ -119,7 +137,7 @@ class ZooKeeper(System):
             return None
         return json.loads(data)
 
-    def write(self, sessions: Sessions, key: Any, value: Any) -> None:
+    def write(self, sessions: Sessions, key: object, value: object) -> None:
         """Set a key, or create it."""
         from kazoo.exceptions import NodeExistsError, NoNodeError  # noqa: PLC0415
 

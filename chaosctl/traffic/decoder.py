@@ -1,18 +1,35 @@
-"""Reads both directions of one connection, without I/O and without changing a byte."""
+r"""Turns the bytes of one connection into labelled frames, without I/O and without changing a byte.
 
-from chaosctl.traffic.amqp import Amqp
+The runner creates a `Decoder` for each connection through the TCP proxy, and feeds it both directions:
+
+    decoder = Decoder("redis")
+    decoder.feed(b"GET user:17\r\n", from_client=True)  # One frame: "GET user:*"
+    decoder.feed(b"$-1\r\n", from_client=False)         # One frame: "empty answer to GET user:*"
+
+A *frame* is one message with its place in the bytes. Its *label* says what the message does, without the values that
+differ between requests. Faults can aim at a label. Traffic that we cannot read, such as TLS, gets no frames.
+"""
+
+from functools import partial
+
+from chaosctl.traffic.amqp import AmqpParser
 from chaosctl.traffic.frame import Frame
-from chaosctl.traffic.http import Http
+from chaosctl.traffic.http import HttpParser
 from chaosctl.traffic.ids import FollowedIds
-from chaosctl.traffic.mariadb import MariaDb
-from chaosctl.traffic.postgresql import PostgreSql
-from chaosctl.traffic.redis import Redis
-from chaosctl.traffic.stream import Parser, Reading, Stream, Unreadable
+from chaosctl.traffic.mariadb import MariaDbParser
+from chaosctl.traffic.postgresql import PostgreSqlParser
+from chaosctl.traffic.redis import RedisParser
+from chaosctl.traffic.stream import ByteStream, Parser, Parsing, Unreadable
 
-PARSERS: dict[str, type[Parser]] = {"postgresql": PostgreSql, "mariadb": MariaDb, "redis": Redis, "rabbitmq": Amqp}
+PARSERS: dict[str, type[Parser]] = {
+    "postgresql": PostgreSqlParser,
+    "mariadb": MariaDbParser,
+    "redis": RedisParser,
+    "rabbitmq": AmqpParser,
+}
 
 TLS_HANDSHAKE = b"\x16"
-"""The first byte of a TLS connection, and of no protocol that we read."""
+"""The first byte of a TLS connection."""
 
 
 class Decoder:
@@ -21,16 +38,16 @@ class Decoder:
     def __init__(self, kind: str | None, ids: FollowedIds | None = None) -> None:
         self.unreadable: str | None = None
         """Why no more frames will come, such as "TLS". It is set once."""
-        parser = PARSERS.get(kind or "", Http)()
+        parser = PARSERS[kind]() if kind in PARSERS else HttpParser()
         ids = ids or FollowedIds()
-        self._client = Stream(ids, lambda stream: _read_client(parser, stream))
-        self._server = Stream(ids, parser.read_server)
+        self._client_stream = ByteStream(ids, partial(_read_client, parser))
+        self._server_stream = ByteStream(ids, parser.read_server)
 
     def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
         """Return the messages that end in these bytes, in order. Call it before you pass them on. It never raises."""
         if self.unreadable:
             return []
-        stream = self._client if from_client else self._server
+        stream = self._client_stream if from_client else self._server_stream
         try:
             stream.feed(bytes(data))
         except Unreadable as error:
@@ -40,8 +57,11 @@ class Decoder:
         return stream.frames
 
 
-def _read_client(parser: Parser, stream: Stream) -> Reading[None]:
-    # MariaDB begins with a length, which can be any byte. It negotiates TLS itself.
-    if (yield from stream.peek()) == TLS_HANDSHAKE and not isinstance(parser, MariaDb):
+def _read_client(parser: Parser, stream: ByteStream) -> Parsing[None]:
+    """Run the parser on the client's bytes, unless they begin with a TLS handshake."""
+    # A MariaDB client begins with a length, which may equal TLS_HANDSHAKE by chance. That protocol turns to TLS only
+    # during its login, and its parser notices that.
+    first_byte = yield from stream.peek()
+    if first_byte == TLS_HANDSHAKE and not isinstance(parser, MariaDbParser):
         raise Unreadable("TLS")
     yield from parser.read_client(stream)

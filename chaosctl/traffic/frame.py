@@ -1,4 +1,8 @@
-"""What a decoder says about one message."""
+"""The result of decoding: one message of a connection, with its label and its place in the bytes.
+
+The runner needs the place to drop or delay exactly this message, and the other fields to tell which request of a client
+it belongs to and whether it changes anything.
+"""
 
 import msgspec
 
@@ -16,6 +20,13 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
     commits: bool = False
     """The message may make a lasting change, or answers such a message without an error."""
     exchange: int = 0
-    """Shared, within one connection, by a request and its answer, a whole transaction, or a delivery and its ack."""
+    """A number that related messages of one connection share.
+
+    Those are a request and its answer, all messages of a transaction, or a broker's delivery and its ack.
+    """
     ids: frozenset[str] = frozenset()
-    """The followed IDs in this message, or in those that an AMQP ack settles. Others of its exchange may have more."""
+    """The IDs of clients' requests that occur in this message, among those that `FollowedIds` looks for.
+
+    An AMQP ack has the IDs of the messages that it acknowledges. Other messages may lack the ID of their request: a
+    COMMIT has none, but the INSERT with the same `exchange` does.
+    """

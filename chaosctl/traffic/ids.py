@@ -1,7 +1,14 @@
-"""Finds the IDs of requests in messages, in the encodings that drivers and job queues use.
+"""Finds the IDs of requests in messages, so that a report can follow one request through an application.
 
-A message is cut into *blocks* of 8 bytes. If it contains a long ID, one of its blocks lies wholly inside that ID. So a
-comparison of two sets rules out most messages, and only the others are scanned.
+An ID may be plain text, a binary UUID, or hidden in base64, as drivers and job queues encode it. To scan every message
+for every encoding of every ID would be too slow. So a quick test comes first, which cuts the message into *blocks* of 8
+bytes. Here the ID is "0123456789abcdef":
+
+    {"id": "|01234567|89abcdef|"}         the ID begins at a block
+    {"key": |"0123456|789abcde|f"}        the ID begins one byte later
+
+Wherever a long ID lies, some block is wholly inside it, and begins at one of the ID's first 8 bytes. So for each
+encoding we compute those 8 possible blocks in advance. A message that has none of them cannot contain the ID.
 """
 
 import re
@@ -10,13 +17,13 @@ from collections.abc import Iterable
 from contextlib import suppress
 from uuid import UUID
 
-MAX_FOLLOWED = 64
-"""Every message is searched for every followed ID."""
+MAX_FOLLOWED_IDS = 64
+"""Every message is searched for every followed ID, so this bounds the time that a message takes."""
 
 BLOCK_BYTES = 8
 
 MIN_DISTINCTIVE_LENGTH = 2 * BLOCK_BYTES - 1
-"""Wherever this many bytes lie in a message, they cover one of its blocks.
+"""The shortest ID that always covers a whole block: up to 7 bytes before the block begins, and then its 8.
 
 A shorter ID may also occur inside other data by chance, so it counts only as a whole word in plain text.
 """
@@ -31,11 +38,12 @@ class FollowedIds:
             self.add(request_id)
 
     def add(self, request_id: str) -> None:
-        """Follow this ID from now on, and forget the oldest if there are more than `MAX_FOLLOWED`."""
+        """Follow this ID from now on, and forget the oldest if there are more than `MAX_FOLLOWED_IDS`."""
         if request_id:
             self._searches[request_id] = _Search(request_id)
-        if len(self._searches) > MAX_FOLLOWED:
-            del self._searches[next(iter(self._searches))]
+        if len(self._searches) > MAX_FOLLOWED_IDS:
+            oldest_id = next(iter(self._searches))
+            del self._searches[oldest_id]
 
     def find(self, message: bytes) -> frozenset[str]:
         """Return the followed IDs that a message has as text, as a binary UUID, or inside base64."""
@@ -48,23 +56,31 @@ class _Search:
 
     def __init__(self, request_id: str) -> None:
         self._text = request_id.encode(errors="replace")
-        self._encodings = {self._text, *_inside_base64(self._text)}
-        with suppress(ValueError):
+        self._encodings = {self._text, *_base64_fragments(self._text)}
+        with suppress(ValueError):  # Not every ID is a UUID.
             uuid = UUID(request_id)
             digits = uuid.hex.encode()
-            self._encodings |= {uuid.bytes, self._text.upper(), digits, *_inside_base64(digits)}
-        self._blocks = {
-            encoding[start : start + BLOCK_BYTES] for encoding in self._encodings for start in range(BLOCK_BYTES)
-        }
+            self._encodings |= {uuid.bytes, self._text.upper(), digits, *_base64_fragments(digits)}
+
+        # A block of the message can begin at any of the first bytes of an encoding.
+        self._blocks: set[bytes] = set()
+        for encoding in self._encodings:
+            self._blocks.update(encoding[start : start + BLOCK_BYTES] for start in range(BLOCK_BYTES))
 
     def matches(self, message: bytes, blocks: set[bytes]) -> bool:
         if len(self._text) < MIN_DISTINCTIVE_LENGTH:
             return self._text in message and _has_word(message, self._text)
-        return not blocks.isdisjoint(self._blocks) and any(encoding in message for encoding in self._encodings)
+        if blocks.isdisjoint(self._blocks):
+            return False
+        return any(encoding in message for encoding in self._encodings)
 
 
-def _inside_base64(text: bytes) -> set[bytes]:
-    """Base64 encodes groups of three bytes. Return the whole groups of `text`, for each place where one can begin."""
+def _base64_fragments(text: bytes) -> set[bytes]:
+    """Return texts of which one occurs in the base64 of any data that contains `text`.
+
+    Base64 encodes groups of three bytes, and `text` can begin anywhere in a group. So "abcdefgh" is grouped as abc|def,
+    as bcd|efg or as cde|fgh. The bytes at its ends share a group with unknown neighbours, and are left out.
+    """
     encodings = set()
     for skipped in range(3):
         tail = text[skipped:]
@@ -75,4 +91,8 @@ def _inside_base64(text: bytes) -> set[bytes]:
 
 
 def _has_word(message: bytes, word: bytes) -> bool:
+    """Return whether `word` occurs with no letter or digit next to it.
+
+    A match after "$" does not count. For the ID "5", "$5" is a length in Redis's protocol, or a parameter in SQL.
+    """
     return re.search(rb"(?<![A-Za-z0-9$])%b(?![A-Za-z0-9])" % re.escape(word), message) is not None

@@ -12,11 +12,14 @@ import msgspec
 from chaosctl.text import shorten
 
 MAX_NAME_LENGTH = 60
-MAX_LISTED = 4
+MAX_LISTED_LABELS = 4
+MAX_MASKED_BYTES = 1024
+"""Only the start of a name can reach its label, so the patterns below need not search the rest."""
 
 _UUID = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
-_ADDRESS = re.compile(r"(?<![^:/])[^:/]*(?:@|%40)[^:/]*")  # An email address, which may be URL-encoded.
+_EMAIL_ADDRESS = re.compile(r"(?<![^:/])[^:/]*(?:@|%40)[^:/]*")  # "%40" is "@" in a URL.
 _SEGMENT = re.compile(r"[^:/.{}]+")
+"""A part of a name between separators, such as "orders" and "17" in "/orders/17"."""
 _WORD = re.compile(
     r"""
     (?![a-f]{6,}$)                          # Not a hexadecimal ID that happens to have no digit,
@@ -29,7 +32,7 @@ _WORD = re.compile(
 )
 
 
-class Outcome(StrEnum):
+class AnswerKind(StrEnum):
     """The first words of an answer's label."""
 
     OK = "answer to"
@@ -39,21 +42,28 @@ class Outcome(StrEnum):
 
 
 class Meaning(msgspec.Struct, frozen=True):
-    """What a parser knows about a message. See `Frame` for the fields; the label is empty if it has none."""
+    """What a parser knows about a message. `ByteStream` adds its position and its IDs to make a `Frame`."""
 
     label: str = ""
+    """Empty for a handshake or a heartbeat, which gets no frame."""
     exchange: int = 0
+    """A number that related messages of a connection share, such as a request and its answer."""
     commits: bool = False
+    """Whether the message may make a lasting change, or confirms one."""
     is_answer: bool = False
 
-    def answer(self, outcome: Outcome = Outcome.OK) -> "Meaning":
+    def answer(self, outcome: AnswerKind = AnswerKind.OK) -> "Meaning":
         """Return the meaning of the answer to this request."""
         label = f"{outcome} {self.label}" if self.label else ""
-        return Meaning(label, self.exchange, commits=self.commits and outcome is not Outcome.ERROR, is_answer=True)
+        commits = self.commits and outcome is not AnswerKind.ERROR
+        return Meaning(label, self.exchange, commits, is_answer=True)
 
 
-class Summary:
-    """The first few different labels of a transaction or batch. Repeats are left out, because their number varies."""
+class LabelList:
+    """The first few different labels of a transaction or batch.
+
+    Repeats are left out, so that an order with two items gets the same label as an order with three.
+    """
 
     def __init__(self) -> None:
         self.labels: list[str] = []
@@ -61,24 +71,27 @@ class Summary:
     def add(self, label: str) -> None:
         if not label or label in self.labels:
             return
-        if len(self.labels) < MAX_LISTED:
+        if len(self.labels) < MAX_LISTED_LABELS:
             self.labels.append(label)
-        elif len(self.labels) == MAX_LISTED:
+        elif len(self.labels) == MAX_LISTED_LABELS:
             self.labels.append("...")
 
-    def after(self, verb: str) -> str:
-        """Return a label such as `COMMIT (INSERT orders, INSERT outbox)`."""
+    def label_for(self, verb: str) -> str:
+        """Return the label of the end of a transaction, such as `COMMIT (INSERT orders, INSERT outbox)`."""
         return f"{verb} ({', '.join(self.labels)})" if self.labels else verb
 
 
-def mask(name: bytes) -> str:
+def mask_name(name: bytes) -> str:
     """Return a path, key or queue name with `*` for each segment that is not made of words: `/orders/*/items`."""
-    text = name[:1024].decode("ascii", errors="replace")
-    text = _ADDRESS.sub("*", _UUID.sub("*", text))
-    return shorten(_SEGMENT.sub(_mask_segment, text), MAX_NAME_LENGTH)
+    text = name[:MAX_MASKED_BYTES].decode("ascii", errors="replace")
+    text = _UUID.sub("*", text)
+    text = _EMAIL_ADDRESS.sub("*", text)
+    text = _SEGMENT.sub(_mask_segment, text)
+    return shorten(text, MAX_NAME_LENGTH)
 
 
 def _mask_segment(segment: re.Match[str]) -> str:
-    # All or nothing: random tokens have "-" and "_" too, and a piece of one may look like a word.
+    # One piece that is no word masks the whole segment. A random token such as "x7Qp-abc_9Z" has "-" and "_" too. If we
+    # kept its "abc", each request would get another label.
     words = segment[0].replace("-", "_").split("_")
     return segment[0] if all(map(_WORD.fullmatch, words)) else "*"

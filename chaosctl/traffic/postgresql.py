@@ -1,24 +1,42 @@
-"""PostgreSQL's protocol, version 3: https://www.postgresql.org/docs/current/protocol-flow.html.
+"""Labels for PostgreSQL's protocol, version 3: https://www.postgresql.org/docs/current/protocol-flow.html.
 
-In the extended protocol a request ends with its Execute, not with the Sync after it: the server runs a COMMIT as soon
-as it reads the Execute. Parse alone has no label, so labels stay the same when a driver begins to prepare a statement.
+A client runs SQL in one of two ways:
+
+    simple     Query                            is answered by  ..., CommandComplete, ReadyForQuery
+    extended   Parse, Bind, Execute, ..., Sync  is answered by  ..., CommandComplete, ..., ReadyForQuery
 
 Parse names a *prepared statement*, Bind gives it parameters and names the result a *portal*, and Execute runs a portal.
-A result ends with a *tag* such as "UPDATE 3", whose last word is the number of rows.
+CommandComplete has a *tag* such as "UPDATE 3", whose last word is the number of rows.
+
+A *label*, such as `INSERT orders`, is the name by which a fault can aim at a request or its answer. An extended request
+gets its label at the Execute, and not at the Sync after it. The server runs a COMMIT as soon as it reads the Execute,
+so a fault at the Sync would come too late.
+
+A Parse has no label of its own. Drivers stop sending it once they have prepared a statement, and the labels must be the
+same before and after that.
 """
 
+import struct
 from collections import deque
 from typing import NamedTuple
 
 from chaosctl.traffic import sql
-from chaosctl.traffic.labels import Meaning, Outcome, mask
-from chaosctl.traffic.stream import Reading, Stream, Unreadable, check_bound
+from chaosctl.traffic.labels import AnswerKind, Meaning, mask_name
+from chaosctl.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
+from chaosctl.traffic.transactions import TransactionTracker
 
-SSL_REQUEST = 80877103
-GSS_REQUEST = 80877104
-CANCEL_REQUEST = 80877102
 MAX_NAME_BYTES = 63
 """The server ignores the rest of a name too."""
+
+# A connection starts with a size and a code, which is the protocol version or one of these.
+STARTUP_HEADER = struct.Struct(">II")
+CANCEL_REQUEST = 80877102
+SSL_REQUEST = 80877103
+GSS_REQUEST = 80877104
+
+MESSAGE_HEADER = struct.Struct(">BI")
+"""Every later message starts with its kind and its size. The size counts its own four bytes."""
+SIZE_BYTES = 4
 
 # From the client.
 QUERY = ord("Q")
@@ -33,12 +51,17 @@ COPY_DONE = ord("c")
 COPY_FAIL = ord("f")
 
 # From the server.
-COMPLETE = ord("C")
-SUSPENDED = ord("s")
+COMMAND_COMPLETE = ord("C")
+PORTAL_SUSPENDED = ord("s")
 EMPTY_QUERY = ord("I")
 ERROR = ord("E")
-READY = ord("Z")
+READY_FOR_QUERY = ord("Z")
 NOTIFICATION = ord("A")
+
+# Values within messages.
+ENCRYPTION_DECLINED = b"N"
+STATUS_IDLE = b"I"  # In ReadyForQuery: no transaction is open.
+TARGET_STATEMENT = b"S"  # In Close: the name is that of a prepared statement, not of a portal.
 
 
 class Request(NamedTuple):
@@ -48,19 +71,19 @@ class Request(NamedTuple):
     meaning: Meaning
 
 
-class PostgreSql:
+class PostgreSqlParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
         self._asks_for_encryption = False
-        self._transactions = sql.Transactions()
+        self._transactions = TransactionTracker()
         self._prepared: dict[bytes, sql.Statement] = {}
         self._portals: dict[bytes, sql.Statement] = {}
         self._unanswered: deque[Request] = deque()
-        self._outcome = Outcome.OK  # Of the simple query that is being answered.
-        self._notifications = 0
+        self._query_outcome = AnswerKind.OK  # Of the simple query that is being answered.
+        self._notification_count = 0
 
-    def read_client(self, stream: Stream) -> Reading[None]:
+    def read_client(self, stream: ByteStream) -> Parsing[None]:
         yield from self._read_startup(stream)
         while True:
             kind, body = yield from _read_message(stream)
@@ -69,29 +92,29 @@ class PostgreSql:
             else:
                 stream.end_message(self._on_request(kind, body))
 
-    def read_server(self, stream: Stream) -> Reading[None]:
+    def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
             yield from stream.peek()
             if self._asks_for_encryption:
                 self._asks_for_encryption = False
-                if (yield from stream.read(1)) != b"N":
+                reply = yield from stream.read(1)
+                if reply != ENCRYPTION_DECLINED:
                     raise Unreadable("TLS")
                 continue
+
             kind, body = yield from _read_message(stream)
-            if kind == READY:
+            if kind == READY_FOR_QUERY:
                 stream.end_message(self._on_ready(body))
             elif kind == NOTIFICATION:
-                self._notifications += 1  # Each is an exchange of its own. Transactions have the positive numbers.
-                channel = _name(body[4:])  # After the process ID of the sender.
-                stream.end_message(Meaning(f"notification {mask(channel)}", exchange=-self._notifications))
-            elif kind in (COMPLETE, SUSPENDED, EMPTY_QUERY, ERROR) and self._unanswered:
+                stream.end_message(self._on_notification(body))
+            elif kind in (COMMAND_COMPLETE, PORTAL_SUSPENDED, EMPTY_QUERY, ERROR) and self._unanswered:
                 self._on_result(stream, kind, body)
 
-    def _read_startup(self, stream: Stream) -> Reading[None]:
+    def _read_startup(self, stream: ByteStream) -> Parsing[None]:
+        """Read the client's first message, and any requests for encryption that come before it."""
         while True:
-            header = yield from stream.read(8)
-            size = int.from_bytes(header[:4])
-            code = int.from_bytes(header[4:])
+            header = yield from stream.read(STARTUP_HEADER.size)
+            size, code = STARTUP_HEADER.unpack(header)
             if code not in (SSL_REQUEST, GSS_REQUEST):
                 break
             self._asks_for_encryption = True
@@ -99,66 +122,95 @@ class PostgreSql:
         major_version = code >> 16
         if major_version != 3 and code != CANCEL_REQUEST:
             raise Unreadable("unknown protocol")
-        parameters = yield from stream.read(size - 8)
+        parameters = yield from stream.read(size - STARTUP_HEADER.size)
         if b"\0replication\0database\0" in b"\0" + parameters:
             raise Unreadable("logical replication")
         stream.end_message()
 
     def _on_definition(self, kind: int, body: bytes) -> None:
+        """Track the statements and portals, so that an Execute can be traced back to its SQL."""
         if kind == PARSE:
             query = body.split(b"\0", 2)[1]
-            self._prepared[_name(body)] = sql.scan(query, sql.POSTGRESQL)[0]
-            check_bound(self._prepared, "prepared statements")
+            self._prepared[_read_name(body)] = sql.scan(query, sql.POSTGRESQL)[0]
+            check_table_size(self._prepared, "prepared statements")
         elif kind == BIND:
-            statement_name = _name(body.partition(b"\0")[2])
-            self._portals[_name(body)] = self._prepared.get(statement_name, sql.UNKNOWN)
-            check_bound(self._portals, "portals")
+            _portal, _, after_portal = body.partition(b"\0")
+            statement = self._prepared.get(_read_name(after_portal), sql.UNKNOWN_STATEMENT)
+            self._portals[_read_name(body)] = statement
+            check_table_size(self._portals, "portals")
         elif kind == CLOSE:
-            table = self._prepared if body.startswith(b"S") else self._portals
-            table.pop(_name(body[1:]), None)
+            table = self._prepared if body.startswith(TARGET_STATEMENT) else self._portals
+            table.pop(_read_name(body[1:]), None)
 
     def _on_request(self, kind: int, body: bytes) -> Meaning:
+        """Return the meaning of a client's message, and remember the message if the server will answer it."""
         meaning = Meaning()
         if kind == QUERY:
             meaning = self._transactions.execute(sql.scan(body, sql.POSTGRESQL))
         elif kind == EXECUTE:
-            meaning = self._transactions.execute([self._portals.get(_name(body), sql.UNKNOWN)])
+            statement = self._portals.get(_read_name(body), sql.UNKNOWN_STATEMENT)
+            meaning = self._transactions.execute([statement])
         elif kind in (COPY_DONE, COPY_FAIL) and self._unanswered and self._unanswered[-1].kind == SYNC:
             self._unanswered.pop()  # The server ignores a Sync during COPY.
+
         if kind in (QUERY, EXECUTE, SYNC, FUNCTION_CALL):
             self._unanswered.append(Request(kind, meaning))
-            check_bound(self._unanswered, "unanswered requests")
+            check_table_size(self._unanswered, "unanswered requests")
         return meaning
 
-    def _on_result(self, stream: Stream, kind: int, tag: bytes) -> None:
+    def _on_result(self, stream: ByteStream, kind: int, tag: bytes) -> None:
+        """Answer an Execute at once. The answer to a Query ends only with ReadyForQuery."""
         request = self._unanswered[0]
-        outcome = Outcome.EMPTY if tag.endswith(b" 0\0") else Outcome.OK
-        # The COMMIT of a failed transaction gets no error, only this tag.
-        if kind == ERROR or (tag == b"ROLLBACK\0" and request.meaning.label.startswith("COMMIT")):
-            outcome = Outcome.ERROR
+        outcome = _outcome_of(request, kind, tag)
         if request.kind == EXECUTE:
             stream.end_message(self._unanswered.popleft().meaning.answer(outcome))
-        elif tag != b"COMMIT\0":  # `BEGIN; UPDATE ...; COMMIT` is as empty as its UPDATE.
-            self._outcome = outcome
+        elif tag != b"COMMIT\0":
+            # A Query may have several statements, and the last one gives the outcome. A COMMIT is passed over, so that
+            # the answer to `BEGIN; UPDATE ...; COMMIT` counts as empty if the UPDATE changed no row.
+            self._query_outcome = outcome
 
     def _on_ready(self, status: bytes) -> Meaning | None:
+        """Take a ReadyForQuery, and return the meaning of the answer that it ends, if any."""
         while self._unanswered and self._unanswered[0].kind == EXECUTE:
             self._unanswered.popleft()  # After an error, the server skips everything up to the Sync.
-        answer = self._unanswered.popleft().meaning.answer(self._outcome) if self._unanswered else None
-        self._outcome = Outcome.OK
+        answer = None
+        if self._unanswered:
+            answer = self._unanswered.popleft().meaning.answer(self._query_outcome)
+        self._query_outcome = AnswerKind.OK
+        # The client may have sent further requests, which the tracker has seen and this status does not reflect.
         if not self._unanswered:
-            self._transactions.set_status(is_open=status != b"I")
+            self._transactions.set_status(is_open=status != STATUS_IDLE)
         return answer
 
+    def _on_notification(self, body: bytes) -> Meaning:
+        """Return the meaning of a NOTIFY that the server passes on to a listening client.
 
-def _read_message(stream: Stream) -> Reading[tuple[int, bytes]]:
+        It answers no request, so it needs an `exchange` number that no other message has. Transactions count up from 1,
+        so notifications count down from -1.
+        """
+        self._notification_count += 1
+        channel = _read_name(body[4:])  # After the process ID of the sender.
+        return Meaning(f"notification {mask_name(channel)}", exchange=-self._notification_count)
+
+
+def _outcome_of(request: Request, kind: int, tag: bytes) -> AnswerKind:
+    # The COMMIT of a failed transaction gets no error, only this tag.
+    is_failed_commit = tag == b"ROLLBACK\0" and request.meaning.label.startswith("COMMIT")
+    if kind == ERROR or is_failed_commit:
+        return AnswerKind.ERROR
+    return AnswerKind.EMPTY if tag.endswith(b" 0\0") else AnswerKind.OK
+
+
+def _read_message(stream: ByteStream) -> Parsing[tuple[int, bytes]]:
     """Return the kind and the body."""
-    header = yield from stream.read(5)
+    header = yield from stream.read(MESSAGE_HEADER.size)
     if not header[:1].isalnum():
         raise ValueError("no kind of message")
-    body = yield from stream.read(int.from_bytes(header[1:]) - 4)
-    return header[0], body
+    kind, size = MESSAGE_HEADER.unpack(header)
+    body = yield from stream.read(size - SIZE_BYTES)
+    return kind, body
 
 
-def _name(data: bytes) -> bytes:
+def _read_name(data: bytes) -> bytes:
+    """Return the null-terminated name at the start of `data`."""
     return data[:MAX_NAME_BYTES].partition(b"\0")[0]

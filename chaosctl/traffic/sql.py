@@ -1,49 +1,69 @@
-"""Labels for SQL: the verb and table of each statement, and the writes of each transaction.
+"""Labels for SQL statements: the verb and the table, such as `INSERT orders` for `insert into shop.orders values (7)`.
 
 This scans and does not parse. It runs on every query that passes the proxy, and must accept any dialect and text that
 was cut off. Literals and comments are removed first, so that no value can reach a label.
 
-For example, `insert into shop.orders values (7, 'book')` has the label `INSERT orders`. Below, `tokens` are the names,
-keywords, brackets and commas of a statement as written, and `words` are the same in upper case.
+Below, `tokens` are the names, keywords, brackets and commas of a statement as written, and `words` are the same in
+upper case. If in doubt, a statement counts as one that may write.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import lru_cache
 from itertools import chain
 from typing import NamedTuple
 
-from chaosctl.traffic.labels import MAX_NAME_LENGTH, Meaning, Summary
+from chaosctl.traffic.labels import MAX_NAME_LENGTH, LabelList
 
 # ruff: noqa: SIM905 - a list of words would take a line for each.
 
+# A dialect is a pattern for what must be removed: comments and literals. It also matches quoted names, which are kept,
+# because a quote inside a name must not start a literal. Each alternative accepts text that was cut off.
 POSTGRESQL = re.compile(
-    r"""(?P<name>"[^"]*") | --[^\n]* | /\*.*?(?:\*/|\Z) | \b[0-9]+\b
-    | \b[eE]'(?:[^'\\]+|\\.|'')*'? | '[^']*'? | (?<!\w)(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)""",
+    r"""
+      (?P<name>"[^"]*")
+    | --[^\n]*                                      # A line comment.
+    | /\*.*?(?:\*/|\Z)                              # A block comment.
+    | \b[0-9]+\b                                    # A number.
+    | \b[eE]'(?:[^'\\]+|\\.|'')*'?                  # A string with backslash escapes.
+    | '[^']*'?                                      # A plain string.
+    | (?<!\w)(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)     # A string between dollar signs.
+    """,
     re.VERBOSE | re.DOTALL,
 )
 MARIADB = re.compile(
-    r"""(?P<name>`[^`]*`) | (?:--(?=\s)|\#)[^\n]* | /\*.*?(?:\*/|\Z) | \b[0-9]+\b
-    | '(?:[^'\\]+|\\.)*'? | "(?:[^"\\]+|\\.)*"? """,
+    r"""
+      (?P<name>`[^`]*`)
+    | (?:--(?=\s)|\#)[^\n]*                         # A line comment.
+    | /\*.*?(?:\*/|\Z)                              # A block comment.
+    | \b[0-9]+\b                                    # A number.
+    | '(?:[^'\\]+|\\.)*'?                           # A string in single quotes.
+    | "(?:[^"\\]+|\\.)*"?                           # A string in double quotes.
+    """,
     re.VERBOSE | re.DOTALL,
 )
-"""A dialect matches its comments and literals. It also matches quoted names, because these may contain quotes."""
 
 MAX_CACHED_LENGTH = 8192
+"""Without their literals, an application's queries repeat. Long ones would take too much memory in the cache."""
+
+MAX_TOKENS_TO_TABLE = 6
+"""How far we look for a write's table: its verb, at most four of `_WORDS_BEFORE_TABLE`, and then the table."""
 
 _NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
 _TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
-_GENERATED = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
+_GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
 
-_ROW_WRITES = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
-_NAMED_WRITES = _ROW_WRITES | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
-_OTHER_WRITES = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD XA".split())
-_NO_WRITES = frozenset("BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split())
-_HOUSEKEEPING = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
-_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
-_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
-_NO_NAMES = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
-_READING_FUNCTION = re.compile(
+_ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
+_WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
+_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD XA".split())
+_NON_WRITING_VERBS = frozenset(
+    "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
+)
+_UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
+_VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
+_WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
+_RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
+_READ_ONLY_FUNCTION = re.compile(
     r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
     r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
     re.IGNORECASE,
@@ -57,55 +77,12 @@ class Statement(NamedTuple):
     may_write: bool = False
 
 
-UNKNOWN = Statement("SQL", may_write=True)
-
-
-class Transactions:
-    """Follows the transactions of a connection.
-
-    A request needs its label before the server has seen it, so the state is predicted from the statements. The
-    server's status corrects it, for example after a deadlock.
-    """
-
-    def __init__(self) -> None:
-        self.autocommit = True
-        self._is_open = False
-        self._writes = Summary()
-        self._number = 0
-
-    def execute(self, statements: Iterable[Statement]) -> Meaning:
-        """Return the meaning of a request with these statements."""
-        if not self._is_open:
-            self._number += 1
-        summary = Summary()
-        commits = False
-        for statement in statements:
-            meaning = self._execute(statement)
-            summary.add(meaning.label)
-            commits |= meaning.commits
-        return Meaning("; ".join(summary.labels), self._number, commits)
-
-    def set_status(self, *, is_open: bool) -> None:
-        """Note whether a transaction is open after all requests so far."""
-        self._is_open = is_open
-        if not is_open:
-            self._writes = Summary()
-
-    def _execute(self, statement: Statement) -> Meaning:
-        label = statement.label
-        if label in ("COMMIT", "ROLLBACK"):
-            writes = self._writes
-            self.set_status(is_open=False)
-            return Meaning(writes.after(label), commits=label == "COMMIT" and bool(writes.labels))
-        if label == "BEGIN" or not self.autocommit:
-            self._is_open = True
-        if statement.may_write and self._is_open:
-            self._writes.add(label)
-        return Meaning(label, commits=statement.may_write and not self._is_open)
+UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
+UNLABELLED_STATEMENT = Statement("")
 
 
 def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
-    """Return the statements of a query: at least one."""
+    """Return the statements of a query: at least one. `dialect` is POSTGRESQL or MARIADB."""
     text = dialect.sub(lambda match: match["name"] or " ", sql.decode(errors="replace"))
     return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
 
@@ -117,59 +94,73 @@ def _scan(text: str) -> tuple[Statement, ...]:
             statements.append([])
         else:
             statements[-1].append(token)
-    return tuple(map(_describe, statements))
+    return tuple(map(_describe_statement, statements))
 
 
 _scan_cached = lru_cache(maxsize=1024)(_scan)
 
 
-def _describe(tokens: list[str]) -> Statement:
+def _describe_statement(tokens: list[str]) -> Statement:
+    """Return the label of one statement, and whether it may write."""
     words = [token.upper() for token in tokens]
-    verb = _SYNONYMS.get(words[0], words[0]) if words else ""
+    first_word = words[0] if words else ""
+    verb = _VERB_SYNONYMS.get(first_word, first_word)
     if verb in ("SELECT", "WITH", "DECLARE", "("):
-        return _describe_writing_parts(tokens, words) or _describe_select(tokens, words)
-    if verb in _NAMED_WRITES:
+        return _describe_writing_with(tokens, words) or _describe_select(tokens, words)
+    if verb in _WRITE_VERBS_WITH_TARGET:
         return Statement(_write_label(tokens, 0), may_write=True)
     if verb == "ROLLBACK" and "TO" in words:
         return Statement("ROLLBACK TO SAVEPOINT")
     if words[:2] in (["PREPARE", "TRANSACTION"], ["COMMIT", "PREPARED"]):
         return Statement(" ".join(words[:2]), may_write=True)
-    if verb in _NO_WRITES or verb in _OTHER_WRITES:
-        return Statement(verb, may_write=verb in _OTHER_WRITES)
-    return Statement("") if not verb or verb in _HOUSEKEEPING else UNKNOWN
+    if verb in _NON_WRITING_VERBS or verb in _OTHER_WRITE_VERBS:
+        return Statement(verb, may_write=verb in _OTHER_WRITE_VERBS)
+    return UNLABELLED_STATEMENT if not words or verb in _UNLABELLED_VERBS else UNKNOWN_STATEMENT
 
 
-def _describe_writing_parts(tokens: list[str], words: list[str]) -> Statement | None:
-    """Name a WITH after its writes. Each follows a bracket, unlike the UPDATE of FOR UPDATE and DO UPDATE."""
+def _describe_writing_with(tokens: list[str], words: list[str]) -> Statement | None:
+    """Name a WITH after its writes. Return None for any other statement, and for a WITH that only reads.
+
+    `WITH old AS (DELETE FROM jobs RETURNING *) INSERT INTO done ...` gets the label "DELETE jobs, INSERT done". A verb
+    counts only directly after a bracket, which rules out FOR UPDATE and DO UPDATE. It does not count before an opening
+    bracket, where it is a function such as `replace(...)`.
+    """
     if words[0] != "WITH":
         return None
-    writes = Summary()
+    writes = LabelList()
     for index in range(1, len(words) - 1):
         is_function = words[index + 1] == "("
-        if words[index] in _ROW_WRITES and words[index - 1] in ("(", ")") and not is_function:
+        if words[index] in _ROW_WRITE_VERBS and words[index - 1] in ("(", ")") and not is_function:
             writes.add(_write_label(tokens, index))
     return Statement(", ".join(writes.labels), may_write=True) if writes.labels else None
 
 
 def _describe_select(tokens: list[str], words: list[str]) -> Statement:
-    """Name a SELECT after its first source, or else a function that it calls. An unknown function may write."""
-    built_in = ""  # The last choice: `unnest(defer_jobs())` is about the jobs.
-    for index in chain(_sources(words), _function_calls(words)):
-        if words[index] in _NO_NAMES:
+    """Name a SELECT after the first table or unknown function that it uses. Those after a FROM come first.
+
+    SELECT count(*) FROM orders          SELECT orders
+    SELECT unnest(defer_jobs())          SELECT defer_jobs()    may write, because we do not know the function
+    SELECT now()                         SELECT now()           a read-only function, for lack of anything better
+    SELECT 1                             no label
+    """
+    fallback_label = ""  # The first read-only function.
+    for index in chain(_source_indexes(words), _function_indexes(words)):
+        if words[index] in _RESERVED_WORDS:
             continue
-        name = _name(tokens[index])
+        name = _clean_name(tokens[index])
         is_function = index + 1 < len(words) and words[index + 1] == "("
         if not is_function:
             return Statement(f"SELECT {name}")
-        if not _READING_FUNCTION.fullmatch(name):
+        if not _READ_ONLY_FUNCTION.fullmatch(name):
             return Statement(f"SELECT {name}()", may_write=True)
-        built_in = built_in or f"SELECT {name}()"
-    return Statement(built_in)
+        fallback_label = fallback_label or f"SELECT {name}()"
+    return Statement(fallback_label)
 
 
-def _sources(words: list[str]) -> Iterator[int]:
+def _source_indexes(words: list[str]) -> Iterator[int]:
     """Yield the index after the FROM of each SELECT. `EXTRACT(x FROM y)` and `IS DISTINCT FROM` have none."""
-    is_select = [False]  # One entry per open bracket.
+    # A stack with an entry for the statement, and one for each open bracket: whether a SELECT has begun there.
+    is_select = [False]
     for index, word in enumerate(words[:-1]):
         if word == "(":
             is_select.append(False)
@@ -181,7 +172,7 @@ def _sources(words: list[str]) -> Iterator[int]:
             yield index + 1
 
 
-def _function_calls(words: list[str]) -> Iterator[int]:
+def _function_indexes(words: list[str]) -> Iterator[int]:
     """Yield the index of each word before an opening bracket. After AS, such a word is a type or an alias."""
     for index in range(1, len(words) - 1):
         if words[index + 1] == "(" and words[index - 1] != "AS":
@@ -189,17 +180,19 @@ def _function_calls(words: list[str]) -> Iterator[int]:
 
 
 def _is_comparison(words: list[str], index: int) -> bool:
+    """Return whether the FROM at `index` is part of IS DISTINCT FROM or IS NOT DISTINCT FROM."""
     return words[index - 1] == "DISTINCT" and words[index - 2] in ("IS", "NOT")
 
 
 def _write_label(tokens: list[str], index: int) -> str:
-    verb, *rest = tokens[index : index + 6]  # At most four keywords stand between verb and table.
-    table = next((token for token in rest if token.upper() not in _BEFORE_TABLE), "")
-    return f"{verb.upper()} {_name(table)}".rstrip()
+    """Return the verb at `index` with its table, such as "DELETE orders"."""
+    verb, *rest = tokens[index : index + MAX_TOKENS_TO_TABLE]
+    table = next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), "")
+    return f"{verb.upper()} {_clean_name(table)}".rstrip()
 
 
-def _name(token: str) -> str:
+def _clean_name(token: str) -> str:
     """Return a name without its schema, its quotes, and generated parts such as the date of a partition."""
     unqualified = token.rpartition(".")[2]
     unquoted = unqualified.strip('"`')
-    return _GENERATED.sub("*", unquoted)[:MAX_NAME_LENGTH]
+    return _GENERATED_PART.sub("*", unquoted)[:MAX_NAME_LENGTH]

@@ -1,6 +1,12 @@
-"""From the results of checks to the verdict on a run.
+"""Turns the results of checks and thresholds into the verdict on a run: pass, fail or unknown.
 
-`result` is what a check can report. `liveness` decides about what is overdue, `thresholds` about metrics, `coverage`
-about runs that tested nothing, and `machine` reads the measured delays. `advice` words what to change.
-`decide` puts them together.
+Start reading at `decide`, which uses the other modules:
+
+- `result`: the four results that a check can report.
+- `needs`: whether a recording has what a check requires.
+- `liveness`: whether the system had enough time for something that has not happened yet.
+- `thresholds`: whether the metrics meet the limits in the experiment file.
+- `coverage` and `steady_state`: whether the run tested anything.
+- `machine`: how far a busy machine may have changed a result.
+- `advice`: what the user can change to turn an unknown result into a verdict.
 """

@@ -1,9 +1,11 @@
 """The usual reasons for an untested check or run, each with the change to the experiment that gives a result.
 
-A check that has nothing to compare returns `too_few`, `no_answer` or one of the functions beside them. Each takes
-the check's own sentence (`why`) and its counts, and appends the advice:
+A check that has nothing to compare calls one of the functions here, such as `too_few_operations`. It passes its own
+sentence (`why`) and its counts, and gets an unknown result that ends with the advice:
 
     Clients sent no read. Set duration = "20s".
+
+The second half of the module has single sentences and clauses, from which other modules build their own reasons.
 """
 
 import math
@@ -12,47 +14,61 @@ from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.event_types.runner import NeverAsked
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
-from chaosctl.registry import is_own_file
+from chaosctl.units import NS_PER_S
+from chaosctl.user_code import is_user_file
 from chaosctl.verdict.result import CheckResult, untested
 
 TIME_FACTOR = 4
 """Advice multiplies a time by this much, so that one more try is usually enough."""
 
+TIMEOUT_FACTOR = 5
+"""`timeout_advice` multiplies the timeout of clients by this much, in case the system works but is slow."""
+
 MAX_ERROR_CHARS = 200
 """How much of a node's error message a reason quotes."""
 
 
-def too_few(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that the operations which the check compares did not occur."""
-    return _untested_with_advice(
-        recording, why, _advice_to_extend("duration", recording.info.load_end_ns / 1e9), counts
-    )
+# Unknown results of checks.
 
 
-def no_answer(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that answers are missing."""
-    return _untested_with_advice(recording, why, _advice_to_extend("workload.timeout", recording.info.timeout), counts)
+def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the operations which the check compares did not occur. Advise a longer run."""
+    advice = _advice_to_extend("duration", recording.info.load_end_ns / NS_PER_S)
+    return _untested_with_advice(recording, why, advice, counts)
 
 
-def no_final_answer(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that answers to final reads are missing. A longer timeout helps only if the workload sends such reads."""
-    if is_own_file(recording.info.workload) and not any(row.final for row in recording.operations):
+def too_few_answers(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that answers are missing. Advise a longer timeout."""
+    advice = _advice_to_extend("workload.timeout", recording.info.timeout)
+    return _untested_with_advice(recording, why, advice, counts)
+
+
+def too_few_final_reads(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the final reads, with which clients read the state at the end of a run, got too few answers.
+
+    The usual advice is a longer timeout. But a workload that the user wrote may not send any final reads.
+    """
+    if is_user_file(recording.info.workload) and not any(row.final for row in recording.operations):
         advice = f"In {recording.info.workload}, let `final()` return reads with `final=True`."
         return _untested_with_advice(recording, "The workload sent no final reads.", advice, counts)
-    return no_answer(recording, why, **counts)
+    return too_few_answers(recording, why, **counts)
 
 
-def unsettled(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that the system was still at work during the final reads."""
-    end_ns = recording.info.end_ns
-    read_ns = next((row.time for row in recording.operations if row.final), end_ns)
-    settle_s = max(1, (read_ns - end_ns) / 1e9)
+def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the system was still at work during the final reads. Advise a longer wait before them."""
+    # The recording does not store `settle`, the length of that wait. So we measure from the end of the load.
+    wait_start_ns = recording.info.end_ns
+    first_read_ns = next((row.time for row in recording.operations if row.final), wait_start_ns)
+    settle_s = max(1, (first_read_ns - wait_start_ns) / NS_PER_S)  # At least 1 s: a multiple of 0 would be no advice.
     return _untested_with_advice(recording, why, _advice_to_extend("settle", settle_s), counts)
 
 
 def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the check does not fit this system or workload."""
     return _untested_with_advice(recording, why, "Remove this check from expect.checks.", counts)
+
+
+# Sentences for the reasons of checks and runs.
 
 
 def advice_on_failures(recording: Recording) -> str:
@@ -67,7 +83,7 @@ def advice_on_failures(recording: Recording) -> str:
 
 def timeout_advice(recording: Recording) -> str:
     """Return the advice for operations that timed out, where the system may be merely slow."""
-    return f'If answers take longer, set workload.timeout = "{5 * recording.info.timeout:g}s".'
+    return f'If answers take longer, set workload.timeout = "{TIMEOUT_FACTOR * recording.info.timeout:g}s".'
 
 
 def error_text(call: Call) -> str:
@@ -77,11 +93,12 @@ def error_text(call: Call) -> str:
     return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
 
 
-def unmatched_answers(recording: Recording) -> str:
-    """Return how many answers matched no request, and quote the first; empty if there was none."""
+def unmatched_answers_clause(recording: Recording) -> str:
+    """Return a clause to append to a reason, such as ": 3 answers matched no request, ...", or "" if all matched."""
     unmatched = events_of(recording, NeverAsked)
     if not unmatched:
         return ""
+    # The message log has a row for each such answer. If the run kept no log, we count the events instead.
     count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
     first = unmatched[0]
     return f": {count} answers matched no request, first from {first.node}: {first.line}"
@@ -92,6 +109,9 @@ def _advice_to_extend(key: str, seconds: float) -> str:
 
 
 def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:
-    # An imported history has no experiment file, and an interrupted run needs no change.
-    is_useful = recording.info.workload and recording.complete
-    return untested(f"{why} {advice}" if is_useful else why, **counts)
+    """Return an unknown result, with the advice only if a change to the experiment file can help."""
+    is_imported = not recording.info.workload  # Another tool recorded the history, so there is no experiment file.
+    was_interrupted = not recording.complete  # The same experiment may give a result if it runs to its end.
+    if is_imported or was_interrupted:
+        return untested(why, **counts)
+    return untested(f"{why} {advice}", **counts)

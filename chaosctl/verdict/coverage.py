@@ -1,16 +1,26 @@
-"""Whether a run tested anything: operations succeeded, faults had an effect, and the system worked before them.
+"""Decides whether a run tested anything: operations succeeded, faults had an effect, and the system worked before them.
 
-Each reason to doubt this is a *gap*. A run with a gap cannot pass, whatever its checks say. It can still fail.
+All checks pass easily if nothing happens. So `decide` also asks for each reason to doubt a run, called a *gap*:
+
+    Fault "split" had no effect: it affected no node and no message. Check its target and time.
+    No cas succeeded, of 12 sent (cas through n1: not-supported).
+
+A run with a gap cannot pass, whatever its checks say. It can still fail. A run that did not go as planned has a gap
+too, for example if it was interrupted or a node never started.
+
+The rules differ for a *pattern*, which is a system built into chaosctl, and a user's own system. A *service* is a
+user's system whose nodes are servers, so that chaosctl sees their connections but not their messages.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from math import ceil
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-from chaosctl.checkers.check import at
+from chaosctl.checkers.evidence import at_time
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import down_at
+from chaosctl.history.downtimes import nodes_down_at
+from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.event_types.runner import (
     CommandFailed,
     Exited,
@@ -23,15 +33,13 @@ from chaosctl.history.event_types.runner import (
     Started,
 )
 from chaosctl.history.events import events_of
+from chaosctl.history.findings import SIMULATION_LIMIT
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import NOT_SENT, FaultRow
-from chaosctl.verdict.advice import (
-    error_text,
-    timeout_advice,
-    unmatched_answers,
-)
-from chaosctl.verdict.machine import busy_machine
-from chaosctl.verdict.steady_state import reasons_unsteady
+from chaosctl.units import NS_PER_S
+from chaosctl.verdict.advice import error_text, timeout_advice, unmatched_answers_clause
+from chaosctl.verdict.machine import describe_busy_machine
+from chaosctl.verdict.steady_state import why_not_steady
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -39,14 +47,23 @@ MIN_TRIES = 10
 BUSY_MACHINE = "busy-machine"
 """The cause of a gap that the delays of the machine explain."""
 
-REPLY_TO_REQUEST = "Set in_reply_to to the msg_id of the request."
+IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
 
-PROBLEMS: dict[type[Problem], tuple[str, str]] = {
-    InboxFull: ("its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."),
-    NoInitOk: ("it did not answer init", "Answer with init_ok, and flush stdout."),
-    LimitReached: ("the simulation reached its maximum number of steps", "Halve duration."),
+_Event = TypeVar("_Event", bound=RecordedEvent)
+
+
+class _Diagnosis(NamedTuple):
+    explanation: str
+    advice: str
+
+
+NODE_PROBLEMS: dict[type[Problem], _Diagnosis] = {
+    InboxFull: _Diagnosis(
+        "its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."
+    ),
+    NoInitOk: _Diagnosis("it did not answer init", "Answer with init_ok, and flush stdout."),
 }
-"""The problems that make a run unknown, each with its explanation and its advice."""
+"""The events that make a run unknown."""
 
 
 class CoverageGap(NamedTuple):
@@ -61,26 +78,28 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
 
     The verdict shows the first gap, so causes come before their consequences.
     """
-    problems = _gaps("node-problem", _problems(recording))
-    untested = [
+    problem_gaps = _gaps("node-problem", _node_problems(recording))
+    untested_gaps = [
         *_gaps("nothing-finished", _nothing_finished(recording)),
         *_ineffective_faults(recording),
-        *_gaps("unsteady", reasons_unsteady(recording)),
+        *_gaps("unsteady", why_not_steady(recording)),
     ]
-    if not untested:
-        untested = _gaps("never-succeeded", _never_succeeded(recording))
+    if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
+        untested_gaps = _gaps("never-succeeded", _never_succeeded(recording))
 
-    machine_may_explain = problems or (untested and _may_be_delayed(recording))
-    busy = busy_machine(recording) if machine_may_explain else ""
+    # A busy machine is no gap in itself. We name it only as the possible cause of another gap.
+    machine_may_explain = problem_gaps or (untested_gaps and _may_be_delayed(recording))
+    busy = describe_busy_machine(recording) if machine_may_explain else None
     failed_commands = dict.fromkeys(event.why for event in events_of(recording, CommandFailed))
     return [
-        *_gaps("own-bug", _own_bugs(recording)),
+        *_gaps(SIMULATION_LIMIT, (f"{event.why}." for event in events_of(recording, LimitReached))),
+        *_gaps("own-bug", _bugs_in_chaosctl(recording)),
         *_gaps("bypassed-network", _bypassed_network(recording)),
         *_gaps("command-failed", failed_commands),
         *_gaps(BUSY_MACHINE, [busy] if busy else []),
-        *problems,
-        *_gaps("incomplete", _incomplete(recording)),
-        *untested,
+        *problem_gaps,
+        *_gaps("incomplete", _incomplete_recording(recording)),
+        *untested_gaps,
     ]
 
 
@@ -88,38 +107,33 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
     return [CoverageGap(cause, text) for text in texts]
 
 
-def _incomplete(recording: Recording) -> Iterator[str]:
-    if not recording.complete:
-        yield " ".join(["The recording is incomplete.", *_not_started(recording), *recording.notes])
-
-
-def _not_started(recording: Recording) -> Iterator[str]:
-    """Yield a sentence if the run ended before all nodes were ready."""
-    started = {event.node for event in events_of(recording, Started)}
-    ready = {event.node for event in events_of(recording, Ready)}
-    if not started <= ready:
-        yield f"It ended when {len(started & ready)} of {len(started)} nodes had started."
+# Operations and faults that tested nothing.
 
 
 def _nothing_finished(recording: Recording) -> Iterator[str]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
-    load = [row for row in recording.operations if not row.final]
-    if not load:
-        rate = ceil(MIN_TRIES * 1e9 / max(recording.info.load_end_ns, 1))
-        hint = f" Set workload.rate = {rate} or more." if recording.complete else ""  # Else it was interrupted.
+    rows = [row for row in recording.operations if not row.final]
+    if not rows:
+        rate = ceil(MIN_TRIES * NS_PER_S / max(recording.info.load_end_ns, 1))
+        # If the run was interrupted, the rate is not to blame.
+        hint = f" Set workload.rate = {rate} or more." if recording.complete else ""
         yield f"Clients sent no operation.{hint}"
-    elif not any(row.type in ("ok", "fail") for row in load):
-        unmatched = unmatched_answers(recording)
-        advice = REPLY_TO_REQUEST if unmatched else timeout_advice(recording)
+    elif not any(row.type in ("ok", "fail") for row in rows):
+        unmatched = unmatched_answers_clause(recording)
+        advice = IN_REPLY_TO_ADVICE if unmatched else timeout_advice(recording)
         yield f"No operation finished{unmatched}. {advice}"
 
 
 def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
-    """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
+    """Yield a reason for each fault that never started, or had no effect in any of its occurrences.
+
+    Each occurrence has a row for when it was "applied" and one for when it was "healed". The second says how many nodes
+    or messages it `touched`. A fault that could not start has a row "never" instead.
+    """
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
     if recording.info.is_service and any_applied and not any_effect:
-        # Its nodes may share state where no partition reaches.
+        # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
         return
@@ -149,11 +163,13 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     if recording.info.pattern:
         return False
     if recording.info.is_stepwise and rows[-1].met_no_traffic:
-        # The report lists it as not tried. But a user who names a message expects it to be sent.
-        return rows[0].details.keys().isdisjoint(("message", "match"))
+        # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
+        # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
+        names_a_message = "message" in rows[0].details or "match" in rows[0].details
+        return not names_a_message
     applied = [row for row in rows if row.phase == "applied"]
     if rows[0].kind == "crash":
-        return any(down_at(recording, row.time) for row in applied)
+        return any(nodes_down_at(recording, row.time) for row in applied)
     return rows[0].kind == "partition" and any(row.cuts for row in applied)
 
 
@@ -164,11 +180,12 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
     succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}
     for f in sorted(sent - succeeded):
         tries = calls_of(recording, f)
-        if len(tries) < MIN_TRIES and recording.info.pattern:  # A script may send only what a fault must hit.
+        if len(tries) < MIN_TRIES and recording.info.pattern:
+            # An experiment on a pattern may script just a few operations, and intend that a fault makes them fail.
             continue
         why = f"No {f} succeeded, of {len(tries)} sent"
-        if unmatched := unmatched_answers(recording):
-            yield f"{why}{unmatched}. {REPLY_TO_REQUEST}"
+        if unmatched := unmatched_answers_clause(recording):
+            yield f"{why}{unmatched}. {IN_REPLY_TO_ADVICE}"
         else:
             yield f"{why} ({error_text(tries[0])}). {_advice_on_tries(recording, tries)}"
 
@@ -178,8 +195,9 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     f = tries[0].invoked.f
     error = tries[0].error
     if len(tries) < MIN_TRIES and error != "not-supported":
-        duration_s = recording.info.load_end_ns / 1e9
-        needed_s = ceil(duration_s * 2 * MIN_TRIES / len(tries))  # Twice the minimum: operations are random.
+        duration_s = recording.info.load_end_ns / NS_PER_S
+        # Clients choose operations at random, so we aim for twice the minimum number of tries.
+        needed_s = ceil(duration_s * 2 * MIN_TRIES / len(tries))
         return f'Set duration = "{needed_s}s".'
     if error == "net-timeout":
         return timeout_advice(recording)
@@ -189,7 +207,8 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
 def _may_be_delayed(recording: Recording) -> bool:
     """Return whether a busy machine could explain a gap in coverage.
 
-    It can cause timeouts and shift the short faults of a pattern, but it causes no refusals.
+    The faults of a pattern are so short that a delay can make them miss their target. In a user's system, a delay
+    explains only operations that timed out or were never sent. It does not explain why a node refused one.
     """
     if not recording.complete:
         return False  # The interrupt is the better explanation.
@@ -198,7 +217,23 @@ def _may_be_delayed(recording: Recording) -> bool:
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 
 
-def _own_bugs(recording: Recording) -> Iterator[str]:
+# Runs that did not go as planned.
+
+
+def _incomplete_recording(recording: Recording) -> Iterator[str]:
+    if not recording.complete:
+        yield " ".join(["The recording is incomplete.", *_nodes_not_ready(recording), *recording.notes])
+
+
+def _nodes_not_ready(recording: Recording) -> Iterator[str]:
+    """Yield a sentence if the run ended before all nodes were ready."""
+    started = {event.node for event in events_of(recording, Started)}
+    ready = {event.node for event in events_of(recording, Ready)}
+    if not started <= ready:
+        yield f"It ended when {len(started & ready)} of {len(started)} nodes had started."
+
+
+def _bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
     """Yield which exceptions of a built-in pattern ended nodes: bugs in chaosctl, each reported once."""
     exits_by_bug: dict[str, list[Exited]] = defaultdict(list)
     for event in events_of(recording, Exited):
@@ -206,21 +241,29 @@ def _own_bugs(recording: Recording) -> Iterator[str]:
             exits_by_bug[event.bug].append(event)
     for bug, (first, *further) in exits_by_bug.items():
         repeats = f" and {len(further)} more times" if further else ""
-        yield f"A bug in chaosctl ended {first.node} {at(first.time)}{repeats}: {bug}"
+        yield f"A bug in chaosctl ended {first.node} {at_time(first.time)}{repeats}: {bug}"
 
 
 def _bypassed_network(recording: Recording) -> Iterator[str]:
     """Yield which nodes of a service had connections that no partition could separate."""
-    first = {event.node: event for event in reversed(events_of(recording, PastNetwork))}
-    yield from (event.why for _, event in sorted(first.items()))
+    for event in _first_per_node(events_of(recording, PastNetwork)):
+        yield event.why
 
 
-def _problems(recording: Recording) -> Iterator[str]:
-    """Yield a reason for the first time that each node had each of PROBLEMS."""
-    for problem, (why, advice) in PROBLEMS.items():
-        first = {event.node: event for event in reversed(events_of(recording, problem))}
-        for node, event in sorted(first.items()):
-            if problem is NoInitOk and event.incarnation:
-                continue  # A restart may take until `recovery_timeout`. The check `progress` judges it.
+def _node_problems(recording: Recording) -> Iterator[str]:
+    """Yield a reason for the first time that each node had each of NODE_PROBLEMS."""
+    for problem, (explanation, advice) in NODE_PROBLEMS.items():
+        for event in _first_per_node(events_of(recording, problem)):
+            is_after_restart = bool(event.incarnation)  # A node's first process is incarnation 0.
+            if problem is NoInitOk and is_after_restart:
+                continue  # A restarted node gets more time to answer. If it never does, the check `progress` fails.
             detail = f" ({event.why})" if event.why else ""
-            yield f"{node}: {why}, first {at(event.time)}{detail}. {advice}"
+            yield f"{event.node}: {explanation}, first {at_time(event.time)}{detail}. {advice}"
+
+
+def _first_per_node(events: Sequence[_Event]) -> list[_Event]:
+    """Return the first event of each node, ordered by the name of the node."""
+    first_events: dict[str, _Event] = {}
+    for event in events:
+        first_events.setdefault(event.node, event)
+    return [first_events[node] for node in sorted(first_events)]

@@ -1,8 +1,14 @@
-"""Thresholds: limits from the experiment file, compared with the measured metrics.
+"""Compares the measured metrics with the thresholds in the experiment file.
 
-A threshold selects one value of a metric by phase, side, operation (`f`) and type, and gives it a `min` or a `max`.
-The result is unknown if the run has no such value, if it has only a lower bound that decides nothing, or if the value
-is within the *margin* of the threshold: the amount by which a busy machine may have moved it.
+A threshold selects one value of a metric by phase, side, operation (`f`) and type, and gives it a `min` or a `max`:
+
+    { metric = "availability", phase = "faults", side = "majority", min = 0.9 }
+
+Its result is unknown in three cases:
+
+- The selection matches no value of the run, or several.
+- The run has only a lower bound, and a higher value would change the result. "At least 2 s" says nothing about max = 3.
+- The value is within the *margin* of the threshold: the amount by which a busy machine may have moved it.
 """
 
 import math
@@ -10,56 +16,63 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.experiment.model import Threshold
+from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.measurements import MeasuredValue, RunMetrics
 from chaosctl.history.recording import Recording
 from chaosctl.metrics import depends_on_time, load
-from chaosctl.verdict.machine import disturbance, is_disturbed, metric_margin
+from chaosctl.verdict.machine import describe_disturbance, is_disturbed, metric_margin
 from chaosctl.verdict.result import Verdict
-
-SIDES = ("majority", "minority")
-"""The sides of a partition. Any other `side` in a threshold is the name of a node."""
 
 
 def judge_thresholds(
     thresholds: Sequence[Threshold], metrics: RunMetrics, recording: Recording
 ) -> list[ThresholdResult]:
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
-    results = [_judge(threshold, metrics) for threshold in thresholds]
+    results = [_judge_threshold(threshold, metrics) for threshold in thresholds]
     for result in results:
-        if disturbance(recording) and _is_within_margin(result, recording):
-            result.is_suspected = result.valid == Verdict.FAIL
+        disturbance = describe_disturbance(recording)
+        if disturbance and _machine_may_explain(result, recording):
+            result.is_suspected = result.valid == Verdict.FAIL  # It may still be a real failure.
             result.valid = Verdict.UNKNOWN.value
-            result.why = result.disturbance = disturbance(recording)
+            result.why = disturbance
+            result.disturbance = disturbance
     return results
 
 
-def _is_within_margin(result: ThresholdResult, recording: Recording) -> bool:
-    """Return whether the measured delays of the machine can explain the result."""
+def _machine_may_explain(result: ThresholdResult, recording: Recording) -> bool:
+    """Return whether the result could be different on an idle machine."""
     if result.value is None or result.valid == Verdict.UNKNOWN:
         return is_disturbed(recording)
     metric = load(result.metric)
     low = -math.inf if result.min is None else result.min
     high = math.inf if result.max is None else result.max
+
     if not depends_on_time(result.metric):
-        return result.value < low  # Delays do no damage, but a demonstration may not have reached its damage.
+        # The metric counts damage, such as lost writes. Delays cause none, so a value above `max` is a real failure.
+        # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
+        return result.value < low
 
     margin = metric_margin(recording, result.value, metric.unit, metric.better, result.phase)
     if result.valid == Verdict.FAIL:
+        # Without a known margin, the machine can explain any value.
         return margin is None or low - margin <= result.value <= high + margin
 
-    # Delays make metrics worse. So they only help to meet a threshold that asks for a bad value.
+    # The threshold is met. Delays only make a metric worse, so an idle machine would also meet a threshold that demands
+    # a good value. But a threshold can demand a bad value, such as an availability of at most 0.5 during a partition.
+    # If we measured 0.45 with a margin of 0.1, an idle machine could have reached 0.55 and missed that threshold.
     margin = margin or 0
     if metric.better == "higher":
         ceiling = 1 if metric.unit == "share" else math.inf
-        return min(result.value + margin, ceiling) > high
+        best_value = min(result.value + margin, ceiling)
+        return best_value > high
     if metric.better == "lower":
-        return max(result.value - margin, 0) < low
+        best_value = max(result.value - margin, 0)
+        return best_value < low
     return False
 
 
-def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
+def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
     """Compare one threshold with its value. It is unknown unless it selects exactly one value that has samples."""
     result = ThresholdResult(
         metric=threshold.metric,
@@ -71,15 +84,17 @@ def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
         min=threshold.min,
         max=threshold.max,
     )
-    selected = _of_type(threshold, _of_slice(threshold, metrics))
+
+    selected = _select_type(threshold, _select_slice(threshold, metrics))
     if len(selected) > 1:
         result.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
         return result
+
     measured = selected[0] if selected else MeasuredValue(value=None)
     result.value = measured.value
     result.samples = measured.samples
     if result.value is None or not result.samples:
-        result.why = _no_value(threshold)
+        result.why = _why_no_value(threshold)
         return result
 
     unit = metrics[threshold.metric].unit
@@ -92,38 +107,44 @@ def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
     return result
 
 
-def _of_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:
-    """Return the metric's values for this slice, of all types."""
-    place = threshold.side or ""
-    side = place if place in SIDES else ""
-    node = "" if place in SIDES else place
-    wanted = threshold.phase, side, node, threshold.f or ""
+def _select_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:
+    """Return the metric's values for the threshold's phase, side and operation, of all types."""
+    # In the experiment file, `side` is either a side of a partition or the name of a node.
+    if threshold.side in SIDES:
+        side, node = threshold.side, ""
+    else:
+        side, node = "", threshold.side or ""
+    wanted = (threshold.phase, side, node, threshold.f or "")
     values = metrics.values_of(threshold.metric)
     return [value for value in values if (value.phase, value.side, value.node, value.f) == wanted]
 
 
-def _of_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[MeasuredValue]:
-    """Select the values of the threshold's `type`. Without a type, prefer the totals."""
-    if threshold.type is not None:
-        # A metric with a total lists only the types that occurred, so any other one is 0.
-        zeros = [replace(total, value=0) for total in values if not total.type]
-        return [value for value in values if value.type == threshold.type] or zeros
-    return [value for value in values if not value.extra] or list(values)
+def _select_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[MeasuredValue]:
+    """Select the values of the threshold's `type`, such as one cause of aborts. Without a type, prefer the totals."""
+    if threshold.type is None:
+        totals = [value for value in values if not value.extra]
+        return totals or list(values)
+
+    of_type = [value for value in values if value.type == threshold.type]
+    if of_type:
+        return of_type
+    # A metric that has a total lists only the types that occurred. So this type is 0, with the samples of the total.
+    return [replace(total, value=0) for total in values if not total.type]
 
 
-def _no_value(threshold: Threshold) -> str:
+def _why_no_value(threshold: Threshold) -> str:
     """Explain that the run has no value for a threshold."""
     phase = None if threshold.phase == "all" else threshold.phase
-    given = {"phase": phase, "side": threshold.side, "f": threshold.f, "type": threshold.type}
-    selection = ", ".join(f"{key} = {value}" for key, value in given.items() if value)
+    selectors = {"phase": phase, "side": threshold.side, "f": threshold.f, "type": threshold.type}
+    selection = ", ".join(f"{key} = {value}" for key, value in selectors.items() if value)
     return f"The run has no value for {selection or 'this metric'}."
 
 
-def _is_conclusive(threshold: Threshold, at_least: float) -> bool:
-    """Return whether every value from `at_least` upwards gives the same verdict."""
+def _is_conclusive(threshold: Threshold, lower_bound: float) -> bool:
+    """Return whether every value from `lower_bound` upwards gives the same verdict."""
     if threshold.max is not None:
-        return at_least > threshold.max
-    return threshold.min is not None and at_least >= threshold.min
+        return lower_bound > threshold.max
+    return threshold.min is not None and lower_bound >= threshold.min
 
 
 def _compare(threshold: Threshold, value: float, unit: str) -> tuple[str, str]:

@@ -1,6 +1,9 @@
-"""What clients do to a system: the operations they invoke, when, and what an answer means.
+"""Workloads, which choose the operations of a run, and the clients that send them.
 
-`WORKLOADS` is the registry: a workload's name to its class, loaded when a file names it.
+- `workload`: the base class. Start here. Most other modules define one workload, or a family of them.
+- `clients`: sends the operations at the times from `arrivals`, through the clients of a `client_pool`.
+- `replies`: decides whether a reply means that the operation happened, did not happen, or may have happened.
+- `operation_log`: writes the operations to the history, the record that checks and metrics read.
 """
 
 WORKLOADS: dict[str, str] = {
@@ -29,3 +32,4 @@ WORKLOADS: dict[str, str] = {
     "shop": "chaosctl.workloads.shop:Shop",
     "application": "chaosctl.workloads.application:ApplicationWorkload",
 }
+"""For each `workload.kind` of an experiment file, its class as "module:Class". A run imports only its own."""

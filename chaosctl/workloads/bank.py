@@ -1,6 +1,13 @@
 """The `bank` workload: transfers between accounts on different nodes, and audits of the balances.
 
-As in Jepsen's bank test, transfers keep the total constant, so one that is applied in part shows in the audits.
+As in Jepsen's bank test, transfers keep the total constant, so one that is applied in part shows in the audits. An
+*audit* reads the accounts of one node. Clients audit now and then during the run, and audit every node at its end.
+
+    operation  value                                     result
+    transfer   {"from": "a0", "to": "a1", "amount": 10}  the same
+    audit      null                                      {"a0": 90, "a3": 100}
+
+A transfer may also name a *guarantor*, a third account that must be able to pay the amount too.
 """
 
 from random import Random
@@ -8,9 +15,23 @@ from typing import Annotated, Any, ClassVar
 
 import msgspec
 
-from chaosctl.workloads.workload import BUSINESS_REFUSAL, Count, Invocation, Options, Outcome, Share, Workload, whole
+from chaosctl.workloads.workload import (
+    BUSINESS_REFUSAL,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+    require_int,
+)
 
 TRANSFER_FIELDS = {"from", "to", "amount"}
+
+HOT_ACCOUNTS = (0, 1)
+"""The numbers of the accounts for which the transfers of the option `hot` compete."""
 
 AUDITED_ROLE = "resource-manager"
 """The role that holds accounts. If the system does not have it, clients audit every node."""
@@ -19,7 +40,7 @@ AUDITED_ROLE = "resource-manager"
 class BankOptions(Options, frozen=True):
     """What clients do with the accounts a0, a1, ..."""
 
-    of_pattern: ClassVar[tuple[str, ...]] = ("accounts",)
+    inherited_from_pattern: ClassVar[tuple[str, ...]] = ("accounts",)
 
     accounts: Annotated[int, msgspec.Meta(ge=2)] = 10
     """Number of accounts. Default: as many as the pattern has."""
@@ -48,59 +69,64 @@ class Bank(Workload):
     Options = BankOptions
     options: BankOptions
     operations = ("transfer", "audit")
-    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"transfer": BUSINESS_REFUSAL}
+    refusals: ClassVar[Refusals] = {"transfer": BUSINESS_REFUSAL}
     idempotent = frozenset({"audit"})
     settle = 1.0
 
     def __post_init__(self) -> None:
-        hosts = self.placement.get(AUDITED_ROLE)
-        self.audited = hosts or self.nodes
-        # The checks need the opening balances. If nobody declares them, audits must come before any transfer.
-        has_known_balances = hosts is not None or self.options.balance is not None
+        account_hosts = self.placement.get(AUDITED_ROLE)
+        self._audited_nodes = account_hosts or self.nodes
+        # The checks need the opening balances. A pattern with the AUDITED_ROLE provides them, and so does the option
+        # `balance`. Without either, clients must audit every node before the first transfer changes anything.
+        has_known_balances = account_hosts is not None or self.options.balance is not None
         self._awaiting_first_audit = set() if has_known_balances else set(self.nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if self._awaiting_first_audit:
             return Invocation("audit", node=random.choice(sorted(self._awaiting_first_audit)))
         if random.random() < self.options.audits:
-            return Invocation("audit", node=random.choice(self.audited))
+            return Invocation("audit", node=random.choice(self._audited_nodes))
         return self._random_transfer(random)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transfer of `{ from, to, amount }`, maybe with a `guarantor`, or an audit of the step's node."""
-        if f == "transfer" and not (isinstance(value, dict) and set(value) - {"guarantor"} == TRANSFER_FIELDS):
+        is_transfer = isinstance(value, dict) and set(value) - {"guarantor"} == TRANSFER_FIELDS
+        if f == "transfer" and not is_transfer:
             raise ValueError('a transfer takes { from = "a0", to = "a1", amount = 10 }')
         if f == "audit" and value is not None:
             raise ValueError("an audit takes no value")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         if invocation.f == "audit":
             return {"type": "audit"}
-        kind = "guaranteed_transfer" if "guarantor" in invocation.value else "transfer"
-        return {"type": kind, **invocation.value}
+        message_type = "guaranteed_transfer" if "guarantor" in invocation.value else "transfer"
+        return {"type": message_type, **invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if invocation.f == "transfer":
             return Outcome("ok", invocation.value)
         balances = balances_of(reply)
-        self._awaiting_first_audit.discard(invocation.node or "")
+        if invocation.node is not None:
+            self._awaiting_first_audit.discard(invocation.node)
         return Outcome("ok", balances)
 
     def final(self) -> list[Invocation]:
-        return [Invocation("audit", node=node, final=True) for node in self.audited]
+        return [Invocation("audit", node=node, final=True) for node in self._audited_nodes]
 
     def _random_transfer(self, random: Random) -> Invocation:
-        numbers = [0, 1] if random.random() < self.options.hot else range(self.options.accounts)
+        is_hot = random.random() < self.options.hot
+        numbers = HOT_ACCOUNTS if is_hot else range(self.options.accounts)
         source, dest = random.sample(numbers, 2)
         value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, self.options.most)}
 
-        others = [number for number in range(self.options.accounts) if number not in (source, dest)]
-        if others and self.options.guaranteed and random.random() < self.options.guaranteed:
-            value["guarantor"] = f"a{random.choice(others)}"
+        possible_guarantors = [number for number in range(self.options.accounts) if number not in (source, dest)]
+        # Test the option before drawing, so that a run without guarantors uses no random number here.
+        if possible_guarantors and self.options.guaranteed and random.random() < self.options.guaranteed:
+            value["guarantor"] = f"a{random.choice(possible_guarantors)}"
         return Invocation("transfer", value)
 
 
-def balances_of(reply: dict[str, Any]) -> dict[str, int]:
+def balances_of(reply: Body) -> dict[str, int]:
     """Return the balances in the reply to an audit, by account."""
-    return {str(account): whole(balance) for account, balance in reply["balances"].items()}
+    return {str(account): require_int(balance) for account, balance in reply["balances"].items()}

@@ -1,8 +1,14 @@
 """The state of a run's clients: which exist, which are idle, and what each one waits for.
 
-*Regular* clients are those of the experiment file. If all clients of a node are busy, the pool adds a *spare* one, so
-that a node that hangs keeps its share of the demand.
+*Regular* clients are those that the experiment file asks for. If all clients of a node are busy, the pool adds a
+*spare* one. Otherwise a node that hangs would block its clients and get no further operations, and its outage would
+look smaller than it is.
+
+A client has a fixed `number`, but its name changes. After an operation whose outcome is unknown, `renew` gives it a new
+process number and ID, as in Jepsen. So no process in the history ever has two operations under way.
 """
+
+from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
@@ -19,19 +25,22 @@ class ClientPool:
 
     def __init__(self, nodes: tuple[str, ...], regular_count: int, max_clients: int) -> None:
         self._max_per_node = max_clients // len(nodes)
-        self._processes = count()
+        self._process_numbers = count()
         self._clients: list[Client] = []
         self._by_id: dict[str, Client] = {}  # Former IDs too: late replies are still addressed to them.
         self._count_by_node: Counter[str] = Counter()
         self._idle_regulars: defaultdict[str, deque[Client]] = defaultdict(deque)
         self._idle_spares: defaultdict[str, list[Client]] = defaultdict(list)
+
         self.regulars = [self._create(nodes[number % len(nodes)], is_spare=False) for number in range(regular_count)]
         for client in self.regulars:
             self.release(client)
 
-    def acquire(self, node: str) -> "Client | None":
+    def acquire(self, node: str) -> Client | None:
         """Take an idle client of a node, or create one. Return None if the node has its maximum, and all are busy."""
-        if self._idle_regulars[node]:  # These come first, because session checks need long sessions.
+        # Regular clients come first. Checks such as read-your-writes compare the operations of one client, so they find
+        # more if a few clients send many operations each.
+        if self._idle_regulars[node]:
             return self._idle_regulars[node].popleft()
         if self._idle_spares[node]:
             return self._idle_spares[node].pop()
@@ -39,37 +48,38 @@ class ClientPool:
             return self._create(node, is_spare=True)
         return None
 
-    def acquire_regular(self, client: "Client") -> None:
+    def acquire_regular(self, client: Client) -> None:
         """Take one particular regular client, which must be idle."""
         self._idle_regulars[client.home].remove(client)
 
-    def release(self, client: "Client") -> None:
+    def release(self, client: Client) -> None:
+        """Take back a client that has nothing more to send."""
         if client.is_spare:
             self._idle_spares[client.home].append(client)
         else:
             self._idle_regulars[client.home].append(client)
 
-    def find(self, client_id: str) -> "Client | None":
+    def find(self, client_id: str) -> Client | None:
         """Return the client that has or had this ID."""
         return self._by_id.get(client_id)
 
-    def pending(self) -> "list[Pending]":
+    def pending(self) -> list[PendingOperation]:
         """Return all operations under way."""
         return [client.pending for client in self._clients if client.pending is not None]
 
     def new_sender(self) -> Sender:
         """Return a process number and a client ID that were never used."""
-        process = next(self._processes)
+        process = next(self._process_numbers)
         return Sender(process, f"c{process + 1}")
 
-    def renew(self, client: "Client") -> None:
-        """Let a client continue as a new process, with a new ID."""
+    def renew(self, client: Client) -> None:
+        """Give a client a new process number and ID, because its last operation may still be running under the old."""
         client.sender = self.new_sender()
         client.msg_id = 0
         self._by_id[client.id] = client
 
-    def _create(self, home: str, *, is_spare: bool) -> "Client":
-        client = Client(len(self._clients), home, is_spare, self.new_sender())
+    def _create(self, home: str, *, is_spare: bool) -> Client:
+        client = Client(number=len(self._clients), home=home, is_spare=is_spare, sender=self.new_sender())
         self._clients.append(client)
         self._by_id[client.id] = client
         self._count_by_node[home] += 1
@@ -87,7 +97,7 @@ class Client(msgspec.Struct, eq=False):
     sender: Sender
     msg_id: int = 0
     """Only a reply to this message is accepted."""
-    pending: "Pending | None" = None
+    pending: PendingOperation | None = None
 
     @property
     def id(self) -> str:
@@ -95,7 +105,7 @@ class Client(msgspec.Struct, eq=False):
         return self.sender.client_id
 
 
-class Pending(msgspec.Struct, eq=False):
+class PendingOperation(msgspec.Struct, eq=False):
     """An operation that was sent and has not ended."""
 
     client: Client
@@ -105,10 +115,10 @@ class Pending(msgspec.Struct, eq=False):
     sent_ns: int
     cancel_timeout: Callable[[], object]
     lag_ns: int = 0
-    """How late chaosctl's timer was for it."""
+    """How long after the operation was due chaosctl got to it."""
     delivered_ns: int = 0
-    """When the request left the network for the adapter of a service."""
+    """When the request reached the adapter, the process that translates it for a real service."""
     overhead_ns: int = 0
-    """See `Operation.overhead`."""
+    """Time that chaosctl itself added to the operation, which latency metrics leave out."""
     found_node_down: bool = False
     """Whether the request reached only a node that was down, and so cannot take effect."""

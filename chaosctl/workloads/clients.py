@@ -1,19 +1,26 @@
 """The clients of a run: they send the workload's operations and record how each one ends.
 
-A client belongs to one node, shares that node's side of a partition, and has one operation under way at a time.
+A client belongs to one node, its *home*. It shares that node's side of a partition, and has one operation under way at
+a time. Clients send three kinds of operations:
 
-With a `rate` the loop is open. Operations are due at times that the seed chooses, at one node after the other. Beyond
-`max_clients`, they wait in a backlog. One that cannot be sent within the timeout fails with the error `not-sent`.
+- The *load* is what the workload chooses while the experiment runs.
+- *Probes* are extra operations that test the system around a fault. They count in no metric.
+- *Final reads* follow the load, and show the checks what the system has kept.
+
+With a `rate`, the load is an open loop. Operations are due at times that the seed chooses, at one node after the other,
+whether or not earlier ones have ended. If all clients of a node are busy and `max_clients` allows no more, operations
+wait in a backlog. One that waits too long fails with the error `not-sent`.
 
     _arrive --> _submit --> _invoke --> receive or _time_out --> _complete --> _assign_next
 
 Without a `rate` the loop is closed: a client sends its next operation when the last one has ended.
 
-An operation without an answer may still take effect later. As in Jepsen, its result is `info`, and the client
-continues as a new process.
+An operation without an answer may still take effect later. As in Jepsen, its result is `info`, and the client continues
+under a new ID, as a new *process* of the history.
 
-Besides this load, clients send *probes*, which test the system around a fault and count in no metric, and *final
-reads*, which show the checks what the system has kept in the end.
+The router, which carries all messages, passes replies to `receive`. It also reports crashes and broken connections. For
+a real service, an *adapter* process translates each request. The adapter's time is chaosctl's own *overhead*, so the
+clients measure it, and latency metrics leave it out.
 """
 
 from __future__ import annotations
@@ -21,39 +28,46 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from itertools import cycle
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
-from chaosctl.experiment.model import Workload as WorkloadTable
+from chaosctl.experiment.model import WorkloadTable
 from chaosctl.history.records import NOT_SENT, Operation
 from chaosctl.node.messages import ErrorCode
-from chaosctl.node.seeds import stream
+from chaosctl.node.seeds import random_stream
+from chaosctl.units import NS_PER_MS, to_ns
 from chaosctl.workloads.arrivals import arrivals
-from chaosctl.workloads.client_pool import Client, ClientPool, Pending
+from chaosctl.workloads.client_pool import Client, ClientPool, PendingOperation
 from chaosctl.workloads.operation_log import OperationLog, Sender
 from chaosctl.workloads.replies import outcome_of, outcome_without_reply
-from chaosctl.workloads.workload import Invocation, Outcome, Workload
+from chaosctl.workloads.workload import Body, Invocation, Outcome, Workload
 
-RETRY_PAUSE_NS = 5_000_000
+RETRY_PAUSE_NS = 5 * NS_PER_MS
 """A client that is refused without a hint waits this long before it tries the next node."""
 
-BACKOFF_NS = 200_000_000
-"""The nth retry of an operation waits n times as long."""
+BACKOFF_NS = 200 * NS_PER_MS
+"""The nth retry of an operation waits n times this long."""
 
-MAX_LAG_NS = 100_000_000
+MAX_LAG_NS = 100 * NS_PER_MS
 """If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
 
-MAX_OVERHEAD_NS = 5_000_000
-"""Latency leaves out at most this much of chaosctl's own time. A longer stall may hide one of the service."""
+MAX_OVERHEAD_NS = 5 * NS_PER_MS
+"""Latency leaves out at most this much of chaosctl's own time.
+
+During a longer stall of chaosctl, the service may have been stalled too. To subtract all of it would hide that.
+"""
 
 MAX_WAIT_SHARE = 0.9
 """Share of the timeout that an operation may wait for a client. The rest is for its answer."""
 
 # Reasons why an operation was not sent, as the history gives them.
-BEHIND = "chaosctl could not keep the rate"
-NO_CLIENT = "all clients were busy (workload.max_clients)"
-SILENT_NODE = "the node had stopped answering"
+RATE_NOT_KEPT = "chaosctl could not keep the rate"
+ALL_CLIENTS_BUSY = "all clients were busy (workload.max_clients)"
+NODE_IS_SILENT = "the node had stopped answering"
+
+OutcomeCallback = Callable[[Invocation, str, int, Operation], None]
+"""Receives an operation, the node that was asked first, the time in ns when it was sent, and the row of its outcome."""
 
 
 class Clients:
@@ -61,36 +75,38 @@ class Clients:
 
     Attributes:
         tally: Counts of the operations so far.
-        probes: The number of probes that have not ended.
-        unanswered_finals: The reads of the last `send_finals` that must be sent again.
-        on_outcome: Callbacks for each operation that was sent: `(invocation, first_node, sent_ns, outcome_row)`.
-        is_shed: If set, an operation of the load for which `is_shed(invocation, node)` holds fails without being sent.
+        pending_probes: The number of probes that have not ended.
+        unanswered_final_reads: The reads of the last `send_final_reads` that must be sent again.
+        on_outcome: Called at the end of each operation that was sent.
+        shed_filter: If it returns True for an operation of the load and its node, the operation fails unsent.
 
     """
 
-    def __init__(self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], wire: Wire, seed: int) -> None:
+    def __init__(
+        self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], host: ClientHost, seed: int
+    ) -> None:
         self._table = table
         self._workload = workload
         self._nodes = nodes
-        self._wire = wire
+        self._host = host
         self._seed = seed
-        self._random = stream(seed, "workload")
-        self._timeout_ns = round(table.timeout * 1e9)
-        self._log = OperationLog(workload, wire.now_ns, wire.operation)
+        self._random = random_stream(seed, "workload")
+        self._timeout_ns = to_ns(table.timeout)
+        self._log = OperationLog(workload, host.now_ns, host.operation)
         regular_count = max(table.client_count(len(nodes)), len(nodes))  # Every node needs one.
         self._pool = ClientPool(nodes, regular_count, table.max_clients)
 
-        self._is_loading = False
-        self._backlogs: defaultdict[str, deque[Due]] = defaultdict(deque)
-        self._finals: deque[Invocation] = deque()
+        self._is_load_running = False
+        self._backlogs: defaultdict[str, deque[DueOperation]] = defaultdict(deque)
+        self._final_reads: deque[Invocation] = deque()
         self._last_reply_ns: defaultdict[str, int] = defaultdict(int)
         self._silent_nodes: set[str] = set()  # They have answered nothing for a whole timeout.
 
         self.tally = self._log.tally
-        self.probes = 0
-        self.unanswered_finals: list[Invocation] = []
-        self.on_outcome: list[Callable[[Invocation, str, int, Operation], None]] = []
-        self.is_shed: Callable[[Invocation, str], bool] | None = None
+        self.pending_probes = 0
+        self.unanswered_final_reads: list[Invocation] = []
+        self.on_outcome: list[OutcomeCallback] = []
+        self.shed_filter: Callable[[Invocation, str], bool] | None = None
 
     # The stages of a run.
 
@@ -98,52 +114,55 @@ class Clients:
         """Start the load, at time 0."""
         if self._table.script or self._table.rate == 0:
             return
-        self._is_loading = True
+        self._is_load_running = True
         if self._table.rate is None:
             self._start_closed_loop()
         else:
             self._start_open_loop(self._table.rate)
 
-    def script(self, invocation: Invocation) -> None:
+    def send_scripted(self, invocation: Invocation) -> None:
         """Send one operation now. If it names no node, the nodes take turns."""
         node = self._nodes[self.tally.invoked % len(self._nodes)]
-        self._submit(Due(invocation, self._wire.now_ns()), node)
+        self._submit(DueOperation(invocation, self._host.now_ns()), node)
 
     def end_load(self) -> None:
         """Stop generating operations. Those under way may still end."""
-        self._is_loading = False
+        self._is_load_running = False
 
     def probe(self, invocation: Invocation, node: str) -> None:
-        """Send one operation now, from a client of this node. During the load, metrics ignore it."""
-        invocation = msgspec.structs.replace(invocation, probe=self._is_loading)
-        if invocation.probe:
-            self.probes += 1
-        self._submit(Due(invocation, self._wire.now_ns()), node if node in self._nodes else self._nodes[0])
+        """Send one extra operation now, from a client of this node, or of the first node if this one has no clients.
 
-    def send_finals(self, reads: list[Invocation]) -> None:
+        It is marked as a probe, which metrics ignore, only while the load is running.
+        """
+        invocation = msgspec.structs.replace(invocation, probe=self._is_load_running)
+        if invocation.probe:
+            self.pending_probes += 1
+        self._submit(DueOperation(invocation, self._host.now_ns()), node if node in self._nodes else self._nodes[0])
+
+    def send_final_reads(self, reads: list[Invocation]) -> None:
         """Send final reads once, one after another on each client of the experiment file.
 
-        Those without an answer end in `unanswered_finals`. After one of them, the rest for that node go there unsent.
+        A read without an answer is put in `unanswered_final_reads`, and so are the unsent reads for the same node.
         """
-        self.unanswered_finals = []
-        self._finals.extend(reads)
+        self.unanswered_final_reads = []
+        self._final_reads.extend(reads)
         for client in self._pool.regulars:
-            if self._finals and client.pending is None:
+            if self._final_reads and client.pending is None:
                 self._pool.acquire_regular(client)
                 self._assign_next(client)
 
     @property
-    def is_quiet(self) -> bool:
+    def is_idle(self) -> bool:
         """Whether no operation is under way and none is left to send."""
-        return not self._finals and not self._pool.pending()
+        return not self._final_reads and not self._pool.pending()
 
-    def waits_since(self, time_ns: int) -> bool:
+    def has_pending_since(self, time_ns: int) -> bool:
         """Return whether an operation that was sent by then is still under way."""
         return any(pending.sent_ns <= time_ns for pending in self._pool.pending())
 
     # What the router reports and asks.
 
-    def of(self, client_id: str) -> Client | None:
+    def find_client(self, client_id: str) -> Client | None:
         """Return the client that has or had this name on the network."""
         return self._pool.find(client_id)
 
@@ -153,36 +172,53 @@ class Clients:
         pending = self._find_pending(client_id, reply.get("in_reply_to"))
         if pending is None:
             return False
+
         outcome = outcome_of(self._workload, pending.invocation, reply)
+        # An info outcome, such as an error "timeout", does not show that the node works.
         if outcome.type != "info":
-            self._last_reply_ns[pending.node] = self._wire.now_ns()
+            self._last_reply_ns[pending.node] = self._host.now_ns()
             self._silent_nodes.discard(pending.node)
-        is_redirected = outcome.type == "fail" and self._redirect(pending, reply)
-        if not is_redirected:
-            self._complete(pending, outcome, pending.overhead_ns)
+
+        if outcome.type == "fail" and self._may_redirect(pending, reply):
+            was_sent_on = self._redirect(pending, reply)
+            if was_sent_on:
+                return True
+        self._complete(pending, outcome, pending.overhead_ns)
         return True
 
-    def adapter_was_asked(self, client_id: str) -> None:
-        """Note that a request has crossed the network. A later copy only makes the overhead seem smaller."""
+    def adapter_received(self, client_id: str) -> None:
+        """Note when a request reached the adapter, which is where the adapter's time begins.
+
+        A duplicate of the request may overwrite this with a later time. That is safe: the overhead then seems smaller,
+        so latency metrics never leave out too much.
+        """
         client = self._pool.find(client_id)
         if client is not None and client.pending is not None:
-            client.pending.delivered_ns = self._wire.now_ns()
+            client.pending.delivered_ns = self._host.now_ns()
 
     def adapter_answered(self, client_id: str, msg_id: int | None, service_ns: int) -> None:
-        """Note chaosctl's overhead, before an answer enters the network. The service took `service_ns` for it."""
-        if pending := self._find_pending(client_id, msg_id):
-            adapter_ns = max(0, self._wire.now_ns() - pending.delivered_ns - service_ns)
+        """Compute chaosctl's overhead for an operation, just before the adapter's answer enters the network.
+
+        If the adapter had the request for 3 ms and the service took 2 ms (`service_ns`), the adapter has added 1 ms.
+        The overhead is that plus the time by which chaosctl was late in sending the request.
+        """
+        pending = self._find_pending(client_id, msg_id)
+        if pending is not None:
+            adapter_ns = max(0, self._host.now_ns() - pending.delivered_ns - service_ns)
             pending.overhead_ns = min(pending.lag_ns + adapter_ns, MAX_OVERHEAD_NS)
 
-    def has_asked(self, client_id: str, msg_id: int | None) -> bool:
-        """Return whether this client may have sent a request with that msg_id."""
+    def may_have_sent(self, client_id: str, msg_id: int | None) -> bool:
+        """Return whether this client may have sent a request with that msg_id.
+
+        The router asks this to tell a late reply from a reply to a request that never existed.
+        """
         client = self._pool.find(client_id)
         if client is None or client.id != client_id:
-            return True  # The msg_ids of former processes are not kept.
+            return True  # The client has a new ID by now, and we no longer know what it sent under this one.
         return msg_id is not None and 0 < msg_id <= client.msg_id
 
-    def node_died(self, node: str) -> None:
-        """With `hang_up`, end the operations that the node had received."""
+    def node_crashed(self, node: str) -> None:
+        """With `workload.hang_up`, end the operations that the node had received, as a broken connection would."""
         if not self._table.hang_up:
             return
         for pending in self._pending_at(node):
@@ -191,16 +227,20 @@ class Clients:
 
     def connection_broke(self, client_id: str, msg_id: int | None) -> None:
         """End the operation whose request or answer a reset has lost."""
-        if pending := self._find_pending(client_id, msg_id):
+        pending = self._find_pending(client_id, msg_id)
+        if pending is not None:
             self._give_up(pending, "connection-broken")
 
-    def node_was_dead(self, client_id: str, msg_id: int | None) -> None:
-        """With `hang_up`, note that the only copy of a request reached a node that was down."""
+    def request_found_node_down(self, client_id: str, msg_id: int | None) -> None:
+        """With `workload.hang_up`, note that the only copy of a request reached a node that was down.
+
+        The operation cannot take effect any more. It fails when the node restarts, or at its timeout.
+        """
         pending = self._find_pending(client_id, msg_id)
         if self._table.hang_up and pending is not None:
             pending.found_node_down = True
 
-    def node_is_back(self, node: str) -> None:
+    def node_restarted(self, node: str) -> None:
         """End the operations that were sent to a node while it was down."""
         for pending in self._pending_at(node):
             if pending.found_node_down:
@@ -215,107 +255,139 @@ class Clients:
             self._assign_next(client)
 
     def _start_open_loop(self, rate: float) -> None:
-        times = arrivals(rate / self._table.burst, stream(self._seed, "arrivals"))
-        per_node = len(self._pool.regulars) // len(self._nodes)  # Every node gets the same share of the load.
-        self._schedule_arrival(times, cycle(self._pool.regulars[: per_node * len(self._nodes)]))
+        # Each arrival starts `burst` operations, so arrivals must be that much rarer than operations.
+        times = arrivals(rate / self._table.burst, random_stream(self._seed, "arrivals"))
+        # Clients take turns, and every node must get the same share of the load. So the same number of clients takes
+        # part for each node: with 7 clients and 3 nodes, only the first 6.
+        clients_per_node = len(self._pool.regulars) // len(self._nodes)
+        turns = cycle(self._pool.regulars[: clients_per_node * len(self._nodes)])
+        self._schedule_arrival(times, turns)
 
     def _schedule_arrival(self, times: Iterator[int], turns: Iterator[Client]) -> None:
+        """Set a timer for the next arrival. That timer sets the following one, until the load ends."""
         due_ns = next(times)
 
         def arrive() -> None:
-            if self._is_loading:
+            if self._is_load_running:
                 self._schedule_arrival(times, turns)
                 for _ in range(self._table.burst):
                     self._arrive(due_ns, next(turns))
 
-        self._wire.call_at(due_ns, arrive)
+        self._host.call_at(due_ns, arrive)
 
-    def _arrive(self, due_ns: int, turn: Client) -> None:
-        """Choose the operation that is due at the node whose turn it is."""
-        invocation = self._workload.next(turn.number, self._random)
+    def _arrive(self, due_ns: int, client: Client) -> None:
+        """Choose the operation that is due at this client's node. Any idle client of that node may send it."""
+        invocation = self._workload.next(client.number, self._random)
         if invocation is None:
             return
-        lag_ns = self._wire.now_ns() - due_ns
-        due = Due(invocation, due_ns, lag_ns)
-        if lag_ns > min(MAX_LAG_NS, self._timeout_ns):
+        lag_ns = self._host.now_ns() - due_ns
+        due = DueOperation(invocation, due_ns, lag_ns)
+        self._count_lag(lag_ns)
+
+        if lag_ns > self._timeout_ns:
+            self._record_not_sent(due, client.home, RATE_NOT_KEPT)
+        elif self._should_shed(invocation, client.home):
+            self._record_not_sent(due, client.home, NODE_IS_SILENT)
+        else:
+            self._submit(due, client.home)
+
+    def _count_lag(self, lag_ns: int) -> None:
+        """Count how late chaosctl's timer was for an operation, so that the runner can report an overloaded machine.
+
+        An operation that is a whole timeout late is not even sent. It counts as late, however short that timeout is.
+        """
+        if lag_ns > MAX_LAG_NS or lag_ns > self._timeout_ns:
             self.tally.lagged += 1
         self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
 
-        if lag_ns > self._timeout_ns:
-            self._skip(due, turn.home, BEHIND)
-        elif self._should_shed(invocation, turn.home):
-            self._skip(due, turn.home, SILENT_NODE)
-        else:
-            self._submit(due, turn.home)
-
     def _should_shed(self, invocation: Invocation, node: str) -> bool:
-        """Return whether to drop an operation.
+        """Return whether to drop an operation of the load instead of sending it.
 
-        A silent node gets one operation of `Workload.ambiguous` at a time. That is enough to notice its return.
+        Some operations, such as adding 1 to a counter, leave no trace by which a read could identify them
+        (`Workload.ambiguous`). Each one without an answer widens the range of results that the checks must accept. So a
+        node that has stopped answering gets only one at a time, which is enough to notice its return.
         """
         is_limited = invocation.f in self._workload.ambiguous and node in self._silent_nodes
         if is_limited and any(pending.invocation.f == invocation.f for pending in self._pending_at(node)):
             return True
-        return self.is_shed is not None and self.is_shed(invocation, node)
+        return self.shed_filter is not None and self.shed_filter(invocation, node)
 
-    def _submit(self, due: Due, home: str) -> None:
+    def _submit(self, due: DueOperation, home: str) -> None:
         """Give an operation to a client of the node that it names, or else of `home`."""
         if due.invocation.node in self._nodes:
             home = due.invocation.node
         client = self._pool.acquire(home)
         if client is None:
-            self._backlogs[home].append(due._replace(lag_ns=0))  # On time, it would only have waited longer.
+            # The operation would wait for a client even if our timer had been on time. So its lag is no overhead.
+            self._backlogs[home].append(due._replace(lag_ns=0))
         else:
             self._invoke(client, due)
 
-    def _skip(self, due: Due, home: str, why: str) -> None:
+    def _record_not_sent(self, due: DueOperation, home: str, why: str) -> None:
         """Record an operation that was due but is not sent. It has failed for certain."""
         sender = self._pool.new_sender()
         node = due.invocation.node or home
-        self._log.invoked(sender, node, due.invocation, due.time_ns)
+        self._log.record_invocation(sender, node, due.invocation, due.time_ns)
         self._record_outcome(sender, node, due.invocation, Outcome("fail", error=[NOT_SENT, why]))
 
     def _assign_next(self, client: Client) -> None:
-        """Give a free client its next operation, or return it to the pool."""
-        now_ns = self._wire.now_ns()
-        backlog = self._backlogs[client.home]
-        while backlog and now_ns - backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
-            self._skip(backlog.popleft(), client.home, NO_CLIENT)
+        """Give a free client its next operation, or return it to the pool if there is none.
 
-        is_closed_loop = self._is_loading and self._table.rate is None and not client.is_spare
+        The backlog of its node comes first, then the final reads, and then a new operation of a closed loop.
+        """
+        now_ns = self._host.now_ns()
+        self._expire_backlog(client.home, now_ns)
+        backlog = self._backlogs[client.home]
+        is_closed_loop = self._is_load_running and self._table.rate is None and not client.is_spare
         if backlog:
             self._invoke(client, backlog.popleft())
-        elif self._finals:
-            self._invoke(client, Due(self._finals.popleft(), now_ns))
-        elif is_closed_loop and (invocation := self._workload.next(client.number, self._random)):
-            self._invoke(client, Due(invocation, now_ns))
+        elif self._final_reads:
+            self._invoke(client, DueOperation(self._final_reads.popleft(), now_ns))
         else:
-            self._pool.release(client)
+            invocation = self._workload.next(client.number, self._random) if is_closed_loop else None
+            if invocation is None:
+                self._pool.release(client)
+            else:
+                self._invoke(client, DueOperation(invocation, now_ns))
+
+    def _expire_backlog(self, home: str, now_ns: int) -> None:
+        """Fail the operations that have waited so long for a client that no time is left for an answer."""
+        backlog = self._backlogs[home]
+        while backlog and now_ns - backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
+            self._record_not_sent(backlog.popleft(), home, ALL_CLIENTS_BUSY)
 
     # From sending an operation until it ends.
 
-    def _invoke(self, client: Client, due: Due) -> None:
+    def _invoke(self, client: Client, due: DueOperation) -> None:
         node = due.invocation.node or client.home
-        now_ns = self._wire.now_ns()
-        # A whole timeout from now: an answer that is too late for availability still helps the checks.
-        timer = self._wire.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
-        client.pending = Pending(client, due.invocation, node, now_ns, timer.cancel, due.lag_ns)
-        self._log.invoked(client.sender, node, due.invocation, due.time_ns)
+        now_ns = self._host.now_ns()
+        # The timeout starts now, even if the operation has waited in the backlog. Its answer may then come too late to
+        # count as available, but it still tells the checks whether the operation took effect.
+        timer = self._host.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
+        client.pending = PendingOperation(
+            client, due.invocation, node, sent_ns=now_ns, cancel_timeout=timer.cancel, lag_ns=due.lag_ns
+        )
+        self._log.record_invocation(client.sender, node, due.invocation, due.time_ns)
         self._send(client.pending)
 
-    def _send(self, pending: Pending) -> None:
+    def _send(self, pending: PendingOperation) -> None:
         pending.client.msg_id += 1
         pending.found_node_down = False
         body = self._workload.request(pending.invocation) | {"msg_id": pending.client.msg_id}
         if pending.invocation.extra:
             body |= pending.invocation.extra
-        self._wire.send(pending.client.id, pending.node, body)
+        self._host.send(pending.client.id, pending.node, body)
 
-    def _redirect(self, pending: Pending, refusal: dict[str, Any]) -> bool:
-        """With `retry = "elsewhere"`, send a refused operation to another node. Return whether it goes on."""
-        may_move = self._table.options.get("retry") == "elsewhere" and pending.invocation.node is None
-        if not may_move or refusal.get("code") != ErrorCode.TEMPORARILY_UNAVAILABLE:
-            return False
+    def _may_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
+        """Return whether a refused operation may go to another node, as a write may after a follower refused it."""
+        return (
+            self._table.options.get("retry") == "elsewhere"
+            and pending.invocation.node is None
+            and refusal.get("code") == ErrorCode.TEMPORARILY_UNAVAILABLE
+        )
+
+    def _redirect(self, pending: PendingOperation, refusal: Body) -> bool:
+        """Send an operation to the leader that the refusal names, or to the next node. False if no time is left."""
         leader = refusal.get("leader")
         if leader in self._nodes and leader != pending.node:
             pending.node = leader
@@ -323,36 +395,40 @@ class Clients:
             return True
         return self._try_next_node(pending)
 
-    def _try_next_node(self, pending: Pending) -> bool:
+    def _try_next_node(self, pending: PendingOperation) -> bool:
         """Send an operation to the next node after a pause. Return False if it would time out before that."""
-        resend_ns = self._wire.now_ns() + RETRY_PAUSE_NS
+        resend_ns = self._host.now_ns() + RETRY_PAUSE_NS
         if resend_ns >= pending.sent_ns + self._timeout_ns:
             return False
         position = self._nodes.index(pending.node)
         pending.node = self._nodes[(position + 1) % len(self._nodes)]
-        client_id, msg_id = pending.client.id, pending.client.msg_id
+        client_id = pending.client.id
+        msg_id = pending.client.msg_id
 
         def resend() -> None:
             if self._find_pending(client_id, msg_id) is pending:  # It may have ended during the pause.
                 self._send(pending)
 
-        self._wire.call_at(resend_ns, resend)
+        self._host.call_at(resend_ns, resend)
         return True
 
     def _time_out(self, client: Client) -> None:
         pending = client.pending
         assert pending is not None, "the end of an operation cancels its timeout"
+        # The node is silent if it has answered nobody since this request was sent. A node that was down does not count:
+        # requests to it fail for certain, so they do not weaken the checks.
         if not pending.found_node_down and self._last_reply_ns[pending.node] <= pending.sent_ns:
             self._silent_nodes.add(pending.node)
         self._give_up(pending)
 
-    def _give_up(self, pending: Pending, error: str = "net-timeout") -> None:
+    def _give_up(self, pending: PendingOperation, error: str = "net-timeout") -> None:
+        """End an operation that got no answer. It has failed for certain only if no running node received it."""
         if pending.found_node_down:
             self._complete(pending, Outcome("fail", error=["connection-refused"]))
         else:
             self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
 
-    def _complete(self, pending: Pending, outcome: Outcome, overhead_ns: int = 0) -> None:
+    def _complete(self, pending: PendingOperation, outcome: Outcome, overhead_ns: int = 0) -> None:
         """Record the end of an operation, and free its client."""
         client = pending.client
         invocation = pending.invocation
@@ -361,7 +437,7 @@ class Clients:
         for callback in self.on_outcome:
             callback(invocation, invocation.node or client.home, pending.sent_ns, row)
 
-        if self._is_loading and not row.is_answer:
+        if self._is_load_running and not row.is_answer:
             retry = self._workload.retry(invocation)
             if retry is not None:
                 self._schedule_retry(retry, client.home)
@@ -375,50 +451,54 @@ class Clients:
     def _schedule_retry(self, invocation: Invocation, home: str) -> None:
         """Send an operation again after a pause. Metrics count only the first attempt, so retries hide no outage."""
         retry = msgspec.structs.replace(invocation, probe=True, retries=invocation.retries + 1)
-        due = Due(retry, self._wire.now_ns() + retry.retries * BACKOFF_NS)
+        due = DueOperation(retry, self._host.now_ns() + retry.retries * BACKOFF_NS)
 
         def submit() -> None:
-            if self._is_loading:
+            if self._is_load_running:
                 self._submit(due, home)
 
-        self._wire.call_at(due.time_ns, submit)
+        self._host.call_at(due.time_ns, submit)
 
     def _record_outcome(
         self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int = 0
     ) -> Operation:
         """Record how an operation ended, and queue the final read that follows from it, if any."""
-        if invocation.probe and not invocation.retries:
-            self.probes -= 1
-        next_final = self._workload.ended(invocation, outcome)
-        row = self._log.completed(sender, node, invocation, outcome, overhead_ns)
+        if invocation.probe and not invocation.retries:  # A retry is a probe too, but `probe` has not counted it.
+            self.pending_probes -= 1
+        next_final = self._workload.observe(invocation, outcome)
+        row = self._log.record_outcome(sender, node, invocation, outcome, overhead_ns)
         if invocation.final:
             self._end_final_read(invocation, row)
         if next_final is not None:
-            self._finals.append(next_final)
+            self._final_reads.append(next_final)
         return row
 
     def _end_final_read(self, read: Invocation, row: Operation) -> None:
-        """Count an answer. Without one, postpone all final reads of the same node."""
+        """Count a final read that was answered, or put it in `unanswered_final_reads`.
+
+        The other reads for the same node would probably each wait for a timeout too. So they go into that list unsent.
+        """
         if row.type == "ok" or (row.refused and read.f in self._workload.exclusive):
             self.tally.final_answers += 1
             return
         if read.node:
-            self.unanswered_finals += [other for other in self._finals if other.node == read.node]
-            self._finals = deque(other for other in self._finals if other.node != read.node)
-        self.unanswered_finals.append(read)  # Last, so that it cannot block the others again.
+            self.unanswered_final_reads += [other for other in self._final_reads if other.node == read.node]
+            self._final_reads = deque(other for other in self._final_reads if other.node != read.node)
+        # This read goes last. If it is the only one that fails, the others then get their turn in the next round.
+        self.unanswered_final_reads.append(read)
 
-    def _find_pending(self, client_id: str, msg_id: int | None) -> Pending | None:
+    def _find_pending(self, client_id: str, msg_id: int | None) -> PendingOperation | None:
         """Return the operation that waits for a reply to this message, if any."""
         client = self._pool.find(client_id)
         if client is None or client.id != client_id or client.msg_id != msg_id:
             return None
         return client.pending
 
-    def _pending_at(self, node: str) -> list[Pending]:
+    def _pending_at(self, node: str) -> list[PendingOperation]:
         return [pending for pending in self._pool.pending() if pending.node == node]
 
 
-class Wire(Protocol):
+class ClientHost(Protocol):
     """The clock, the network and the history, as clients use them."""
 
     def now_ns(self) -> int:
@@ -427,14 +507,14 @@ class Wire(Protocol):
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:
         """Run an action at that time."""
 
-    def send(self, client: str, dest: str, body: dict[str, Any]) -> None:
+    def send(self, client: str, dest: str, body: Body) -> None:
         """Send a client's message."""
 
     def operation(self, row: Operation) -> None:
         """Add a row to the history."""
 
 
-class Due(NamedTuple):
+class DueOperation(NamedTuple):
     """An operation and the time at which it should be sent."""
 
     invocation: Invocation
@@ -444,6 +524,6 @@ class Due(NamedTuple):
 
 
 class Timer(Protocol):
-    """An action that `Wire.call_at` has scheduled."""
+    """An action that `ClientHost.call_at` has scheduled."""
 
     def cancel(self) -> None: ...

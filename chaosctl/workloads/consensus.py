@@ -1,9 +1,25 @@
-"""Workloads for protocols that agree on a value or a leader: `consensus`, `leadership`, `suspects`, `fenced-work`."""
+"""Workloads for protocols that agree on a value or a leader: `consensus`, `leadership`, `suspects`, `fenced-work`.
 
+They keep almost no state. The checks compare the answers with each other and with the nodes' events.
+
+    operation  result
+    propose    the value that was chosen, which may be another client's
+    learn      the chosen value, or null if this node does not know it yet
+    who-leads  the leader, and the term in which it leads
+    suspects   the nodes that a failure detector believes to have crashed
+    work       the node that did the work, its fencing token, and the position of that work
+
+A *fencing token* is a number that grows with each new holder of a lease. A resource uses it to reject an earlier holder
+that still believes it has the lease.
+
+The last three operations take no argument, so the defaults of `Workload` choose and send them.
+"""
+
+from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import Invocation, Outcome, Workload, whole
+from chaosctl.workloads.workload import Body, Invocation, Outcome, Workload, require_int
 
 
 class Consensus(Workload):
@@ -16,12 +32,11 @@ class Consensus(Workload):
     idempotent = frozenset({"learn"})
 
     def __post_init__(self) -> None:
-        self.learners = self.placement.get("learner", self.nodes)
-        self._proposed = 0
+        self._learners = self.placement.get("learner", self.nodes)
+        self._next_value = count(1)
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        self._proposed += 1
-        return Invocation("propose", self._proposed)
+        return Invocation("propose", next(self._next_value))
 
     def scripted(self, f: str, value: Any) -> Invocation:
         needs_value = f == "propose"
@@ -30,17 +45,19 @@ class Consensus(Workload):
             raise ValueError("a propose takes a value, a learn takes none")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         if invocation.f == "learn":
             return {"type": "what_is_chosen"}
         return {"type": "propose", "value": invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Return the chosen value. A learner that does not know it yet may omit it."""
-        return Outcome("ok", reply.get("value") if invocation.f == "learn" else reply["value"])
+        if invocation.f == "learn":
+            return Outcome("ok", reply.get("value"))
+        return Outcome("ok", reply["value"])
 
     def final(self) -> list[Invocation]:
-        return [Invocation("learn", node=node, final=True) for node in self.learners]
+        return [Invocation("learn", node=node, final=True) for node in self._learners]
 
 
 class Leadership(Workload):
@@ -49,8 +66,8 @@ class Leadership(Workload):
     operations = ("who-leads",)
     idempotent = frozenset({"who-leads"})
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        return Outcome("ok", {"leader": str(reply["leader"]), "term": whole(reply["term"])})
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        return Outcome("ok", {"leader": str(reply["leader"]), "term": require_int(reply["term"])})
 
 
 class Suspects(Workload):
@@ -59,7 +76,7 @@ class Suspects(Workload):
     operations = ("suspects",)
     idempotent = frozenset({"suspects"})
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", [str(node) for node in reply["suspected"]])
 
 
@@ -68,6 +85,10 @@ class FencedWork(Workload):
 
     operations = ("work",)
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        done = {"holder": str(reply["holder"]), "token": whole(reply["token"]), "position": whole(reply["position"])}
-        return Outcome("ok", done)
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        result = {
+            "holder": str(reply["holder"]),
+            "token": require_int(reply["token"]),
+            "position": require_int(reply["position"]),
+        }
+        return Outcome("ok", result)

@@ -1,31 +1,43 @@
 """Maelstrom's `kafka` workload: append-only logs with committed offsets.
 
-A poll returns messages from a given offset on, but not necessarily all of them. So the final reads poll each node
-repeatedly, until it has returned every known message or makes no progress.
-
-Many programs return a whole log at once, and read each message from a service. Two things keep such a poll within its
-timeout: a full log is replaced by a new one, and a final poll asks for one log. Keys are numbers as text, as in
-Maelstrom, because programs parse them to choose the owner of a log.
+Each key names a log, and a message's *offset* is its position in that log. Clients send messages, poll them, and
+*commit* the offset up to which they have read. Keys are numbers as text, as in Maelstrom, because the programs under
+test parse them to choose the owner of a log.
 
     operation               value              result
     send                    ["1", 7]           4, the offset of message 7 in log "1"
     poll                    {"1": 4}           {"1": [[4, 7], [5, 9]]}, pairs of offset and message
     commit_offsets          {"1": 5}           the same
     list_committed_offsets  ["1"]              {"1": 5}
+
+When the load has ended, *final reads* show the checks what each node has kept. A poll returns messages from a given
+offset on, but not necessarily all of them. So the final reads poll each node repeatedly, until it has returned every
+known message or makes no progress.
+
+Many programs answer a poll with the whole log, and fetch each message from a storage service first. A poll of a long
+log, or of many logs, would then time out. So a new log replaces one that has `writes_per_key` messages, and a final
+poll asks for only one log.
 """
 
 from collections import Counter
-from itertools import count
+from collections.abc import Iterable
+from itertools import count, islice
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import Count, Invocation, Options, Outcome, Share, Workload, whole
+from chaosctl.workloads.workload import Body, Count, Invocation, Options, Outcome, Share, Workload, require_int
 
 MAX_REREAD_MESSAGES = 5
 """One poll in four starts up to this many messages before the newest polled one."""
 
 MAX_FINAL_ATTEMPTS = 20
-"""Final reads without progress after which clients move on. The node's own storage may lag."""
+"""After this many final reads in a row that show nothing new, clients stop asking a node for what is missing.
+
+One attempt is not enough, because a node may read from storage that lags behind.
+"""
+
+NO_OFFSET = -1
+"""Lower than every offset."""
 
 Offsets = dict[str, int]
 """An offset for each key."""
@@ -67,38 +79,45 @@ class Kafka(Workload):
     settle = 1.0
 
     def __post_init__(self) -> None:
-        self._messages = count(1)
-        self._keys = [str(number) for number in range(self.options.keys)]
+        self._next_message = count(1)
+        self._keys = [str(number) for number in range(self.options.keys)]  # The logs that still get messages.
         self._next_keys = map(str, count(self.options.keys))
-        self._sent: Counter[str] = Counter()
-        self._newest: Offsets = {}
-        """The highest offset that a client knows, by key."""
-        self._polled: Offsets = {}
-        self._committed: Offsets = {}
-        self._is_committing = False
-        """Commits never overlap, because their order would then be unknown."""
-        self._attempts: Counter[tuple[str | None, str]] = Counter()
-        """By node and operation, how many final requests in a row have shown nothing new."""
+        self._send_counts: Counter[str] = Counter()
+
+        # The highest offset of each log, over all clients:
+        self._newest: Offsets = {}  # that a send or a poll has returned,
+        self._polled: Offsets = {}  # that a poll has returned,
+        self._committed: Offsets = {}  # and that a successful commit has named.
+
+        # The logs whose polled offset is above their committed one. To compute this for each operation would get slower
+        # with every log that is replaced.
+        self._uncommitted_keys: set[str] = set()
+        # Numbers the logs in the order in which polls first returned them. A commit lists its logs in this order.
+        self._poll_order: dict[str, int] = {}
+        self._is_committing = False  # Commits never overlap, because their order would then be unknown.
+
+        # By node and operation, how many final reads in a row have shown nothing new.
+        self._fruitless_attempts: Counter[tuple[str | None, str]] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.sends:
-            return self._send(random.choice(self._keys))
-        uncommitted = {key: offset for key, offset in self._polled.items() if offset > self._committed.get(key, -1)}
-        match random.randrange(5):  # At most a fifth commit, and a fifth list. All others poll.
-            case 0 if uncommitted and not self._is_committing and self.options.commits:
-                self._is_committing = True
-                return Invocation("commit_offsets", uncommitted)
+            return self._next_send(random.choice(self._keys))
+        # Of the other operations, one in five is a commit and one in five lists the committed offsets. The rest are
+        # polls, and so is a commit or a listing that is not possible now.
+        match random.randrange(5):
+            case 0 if self._uncommitted_keys and not self._is_committing and self.options.commits:
+                return self._next_commit()
             case 1 if self._committed:
-                newest_keys = list(self._committed)[-self.options.keys :]
+                newest_keys = islice(reversed(self._committed), self.options.keys)
                 return Invocation("list_committed_offsets", sorted(newest_keys))
-        return self._poll(random)
+        return self._next_poll(random)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         if f == "send" and not (isinstance(value, list) and len(value) == 2):
             raise ValueError('send takes a key and a message: ["1", 7]')
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         match invocation.f:
             case "send":
                 key, message = invocation.value
@@ -108,21 +127,21 @@ class Kafka(Workload):
             case _:
                 return {"type": invocation.f, "offsets": invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Return the offset of a send, the messages of a poll by key, or offsets by key."""
         match invocation.f:
             case "send":
-                return Outcome("ok", whole(reply["offset"]))
+                return Outcome("ok", require_int(reply["offset"]))
             case "poll":
                 logs = {key: _parse_log(log) for key, log in reply["msgs"].items()}
                 return Outcome("ok", logs)
             case "commit_offsets":
                 return Outcome("ok", invocation.value)
             case _:
-                known = {key: whole(position) for key, position in reply["offsets"].items() if position is not None}
-                return Outcome("ok", known)
+                offsets = {key: require_int(offset) for key, offset in reply["offsets"].items() if offset is not None}
+                return Outcome("ok", offsets)
 
-    def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         """Track the highest offsets, and continue a node's final reads."""
         if invocation.f == "commit_offsets":
             self._is_committing = False
@@ -130,71 +149,113 @@ class Kafka(Workload):
             return None
         match invocation.f:
             case "send":
-                _advance(self._newest, {invocation.value[0]: outcome.value})
+                key, _message = invocation.value
+                _raise_offsets(self._newest, {key: outcome.value})
             case "poll":
                 highest = {key: _highest_offset(log) for key, log in outcome.value.items() if log}
-                _advance(self._newest, highest)
-                _advance(self._polled, highest)
+                _raise_offsets(self._newest, highest)
+                _raise_offsets(self._polled, highest)
+                self._update_uncommitted(highest)
             case "commit_offsets":
-                _advance(self._committed, invocation.value)
+                _raise_offsets(self._committed, invocation.value)
+                self._update_uncommitted(invocation.value)
         return self._next_final_read(invocation, outcome) if invocation.final else None
 
     def final(self) -> list[Invocation]:
-        """Poll the first log and list the committed offsets on every node. `ended` continues from there."""
+        """Poll the first log and list the committed offsets on every node. `observe` continues from there."""
         reads = []
         if self._newest:
             first_log = {min(self._newest): 0}
             reads += [Invocation("poll", first_log, node=node, final=True) for node in self.nodes]
-        if keys := sorted(self._committed):
+        if self._committed:
+            keys = sorted(self._committed)
             reads += [Invocation("list_committed_offsets", keys, node=node, final=True) for node in self.nodes]
         return reads
 
-    def _send(self, key: str) -> Invocation:
-        self._sent[key] += 1
-        if self._sent[key] == self.options.writes_per_key:
-            self._keys[self._keys.index(key)] = next(self._next_keys)
-        return Invocation("send", [key, next(self._messages)])
+    # The operations of the load.
 
-    def _poll(self, random: Random) -> Invocation:
+    def _next_send(self, key: str) -> Invocation:
+        """Return a send of a new message. If that fills the log, a new log takes its place."""
+        self._send_counts[key] += 1
+        if self._send_counts[key] == self.options.writes_per_key:
+            self._keys[self._keys.index(key)] = next(self._next_keys)
+        return Invocation("send", [key, next(self._next_message)])
+
+    def _next_poll(self, random: Random) -> Invocation:
+        """Return a poll of all logs in use, from the first unread offset. One in four also rereads a few messages."""
         reread = random.choice((0, 0, 0, random.randint(1, MAX_REREAD_MESSAGES)))
-        first_unread = {key: self._polled.get(key, -1) + 1 for key in self._keys}
+        first_unread = {key: self._polled.get(key, NO_OFFSET) + 1 for key in self._keys}
         return Invocation("poll", {key: max(0, offset - reread) for key, offset in first_unread.items()})
 
+    def _next_commit(self) -> Invocation:
+        """Return a commit of everything that was polled since the last one."""
+        self._is_committing = True
+        keys = sorted(self._uncommitted_keys, key=lambda key: self._poll_order[key])
+        return Invocation("commit_offsets", {key: self._polled[key] for key in keys})
+
+    def _update_uncommitted(self, keys: Iterable[str]) -> None:
+        """Note which of these logs have been polled beyond their committed offset."""
+        for key in keys:
+            if key not in self._polled:  # A script may commit a log that no client has polled.
+                continue
+            if key not in self._poll_order:
+                self._poll_order[key] = len(self._poll_order)
+            if self._polled[key] > self._committed.get(key, NO_OFFSET):
+                self._uncommitted_keys.add(key)
+            else:
+                self._uncommitted_keys.discard(key)
+
+    # The final reads.
+
     def _next_final_read(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
-        """Return a request for what the node has not shown yet, then a poll of the next log, and finally None."""
-        find_remaining = self._offsets_to_poll if invocation.f == "poll" else self._keys_to_list
-        remaining = find_remaining(invocation, outcome.value)
+        """Return the final read that follows an answered one on the same node, or None if that node is done."""
+        remaining: Offsets | list[str]
+        if invocation.f == "poll":
+            remaining = self._offsets_to_poll(invocation, outcome.value)
+        else:
+            remaining = self._keys_to_list(invocation, outcome.value)
         return Invocation(invocation.f, remaining, node=invocation.node, final=True) if remaining else None
 
     def _offsets_to_poll(self, poll: Invocation, logs: dict[str, Log]) -> Offsets:
         """Return where a node's next final poll starts: further on in the same log, or at the start of the next."""
-        reached: Offsets = dict(poll.value)
-        for key in reached:
+        next_offsets: Offsets = dict(poll.value)
+        for key in next_offsets:
             for offset, _message in logs.get(key, ()):
-                reached[key] = max(reached[key], offset + 1)
-        unread = {key: offset for key, offset in reached.items() if offset <= self._newest[key]}
-        if self._count_attempt(poll, is_complete=not unread, made_progress=reached != poll.value):
+                next_offsets[key] = max(next_offsets[key], offset + 1)
+        unread = {key: offset for key, offset in next_offsets.items() if offset <= self._newest[key]}
+        attempts = self._count_attempt(poll, made_progress=next_offsets != poll.value)
+        if unread and attempts < MAX_FINAL_ATTEMPTS:
             return unread
+        self._reset_attempts(poll)
+
+        # Each node goes through the logs in the order of their keys as text, starting where `final` does.
         later_keys = [key for key in self._newest if key > max(poll.value)]
         return {min(later_keys): 0} if later_keys else {}
 
     def _keys_to_list(self, listing: Invocation, offsets: Offsets) -> list[str]:
         """Return the keys to ask for again, because the node has not shown their latest commit."""
-        stale = [key for key in listing.value if offsets.get(key, -1) < self._committed[key]]
-        return stale if self._count_attempt(listing, is_complete=not stale, made_progress=False) else []
+        stale = [key for key in listing.value if offsets.get(key, NO_OFFSET) < self._committed[key]]
+        attempts = self._count_attempt(listing, made_progress=False)
+        if stale and attempts < MAX_FINAL_ATTEMPTS:
+            return stale
+        self._reset_attempts(listing)
+        return []
 
-    def _count_attempt(self, read: Invocation, *, is_complete: bool, made_progress: bool) -> bool:
-        """Count a final read against MAX_FINAL_ATTEMPTS, and return whether to ask for the rest."""
-        series = (read.node, read.f)
-        attempts = 0 if made_progress else self._attempts[series] + 1
-        should_continue = not is_complete and attempts < MAX_FINAL_ATTEMPTS
-        self._attempts[series] = attempts if should_continue else 0
-        return should_continue
+    def _count_attempt(self, read: Invocation, *, made_progress: bool) -> int:
+        """Count a final read, and return how many of its kind in a row have shown nothing new on its node."""
+        if made_progress:
+            self._reset_attempts(read)
+        else:
+            self._fruitless_attempts[read.node, read.f] += 1
+        return self._fruitless_attempts[read.node, read.f]
+
+    def _reset_attempts(self, read: Invocation) -> None:
+        self._fruitless_attempts[read.node, read.f] = 0
 
 
 def _parse_log(log: Log | None) -> Log:
-    """Validate the offsets of a polled log. Go encodes an empty one as null."""
-    return [[whole(offset), message] for offset, message in log or ()]
+    """Validate the offsets of a polled log. Accept null, which is how a program in Go encodes an empty list."""
+    return [[require_int(offset), message] for offset, message in log or ()]
 
 
 def _highest_offset(log: Log) -> int:
@@ -202,7 +263,7 @@ def _highest_offset(log: Log) -> int:
     return max(offsets)
 
 
-def _advance(known: Offsets, seen: Offsets) -> None:
+def _raise_offsets(known: Offsets, seen: Offsets) -> None:
     """Raise the `known` offsets to those in `seen`."""
     for key, offset in seen.items():
-        known[key] = max(offset, known.get(key, -1))
+        known[key] = max(offset, known.get(key, NO_OFFSET))

@@ -1,10 +1,36 @@
-"""The `key-value` workload: reads, writes and compare-and-sets of a few keys, with Maelstrom's lin-kv messages."""
+"""The `key-value` workload: reads, writes and compare-and-sets of a few keys, with Maelstrom's lin-kv messages.
+
+    operation  value           result
+    read       [3, null]       [3, 7], or [3, null] if key 3 does not exist
+    write      [3, 8]          the same
+    cas        [3, [8, 9]]     the same, or a failure unless key 3 holds 8
+
+A write that a crash has lost shows only if a client reads the key before the next write. So a run that injects one
+fault after another (runner/steps.py) protects some keys. With the keys 0 to 3:
+
+- `last_writes` writes the keys 3, 2, 1 and 0 just before the crash.
+- `set_data_aside` then replaces the keys 2 and 3 with 4 and 5, so that no client overwrites them.
+- `read_back` reads the keys 2 and 3 through every node, once the system answers again.
+"""
 
 from itertools import count, cycle, islice
 from random import Random
 from typing import Any, ClassVar, Literal
 
-from chaosctl.workloads.workload import CONDITION_FAILED, Count, Invocation, Options, Outcome, Share, Workload
+from chaosctl.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+)
+
+CAS_RACE_SHARE = 0.5
+"""Share of races, which are operations sent at the same moment, that consist of compare-and-sets."""
 
 
 class KeyValueOptions(Options, frozen=True):
@@ -34,26 +60,27 @@ class KeyValue(Workload):
     Options = KeyValueOptions
     options: KeyValueOptions
     operations = ("read", "write", "cas")
-    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"cas": CONDITION_FAILED}
+    refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
     idempotent = frozenset({"read"})
 
     def __post_init__(self) -> None:
         self._next_value = count(1)
+        # The latest value of each key that any answer has shown. A cas expects this value, so that it can succeed.
         self._last_seen: dict[int, int | None] = dict.fromkeys(range(self.options.keys))
-        self._key = -1  # The key of the last operation.
-        self._left_on_key = 0  # How many more operations use that key.
+        self._current_key = -1  # The key of the last operation. At first it is none of the keys.
+        self._operations_left_on_key = 0
         self._keys = list(range(self.options.keys))  # Those in use.
-        self._preserved: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
-        self._read_back_count = 0  # Preserved keys that were read back.
+        self._keys_set_aside: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
+        self._read_back_count = 0  # How many of those were read back.
 
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a read, a write of a new value, or a cas from the value that was last seen."""
-        if not self._left_on_key:
-            self._key = self._next_key(random)
-            self._left_on_key = self.options.in_a_row
-        self._left_on_key -= 1
+        if not self._operations_left_on_key:
+            self._current_key = self._next_key(random)
+            self._operations_left_on_key = self.options.in_a_row
+        self._operations_left_on_key -= 1
 
-        key = self._key
+        key = self._current_key
         roll = random.random()
         if roll < self.options.reads:
             return Invocation("read", [key, None])
@@ -65,30 +92,35 @@ class KeyValue(Workload):
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return operations on one key: reads and writes, or several cas of which only one may succeed."""
         key = random.choice(self._keys)
-        if self.options.cas and self._last_seen[key] is not None and random.random() < 1 / 2:
-            return [Invocation("cas", [key, [self._last_seen[key], next(self._next_value)]]) for _ in range(count)]
-        self._key = key
-        self._left_on_key = count
+        old_value = self._last_seen[key]
+        if self.options.cas and old_value is not None and random.random() < CAS_RACE_SHARE:
+            return [Invocation("cas", [key, [old_value, next(self._next_value)]]) for _ in range(count)]
+        # The base class calls `next` once for each operation. Make all those calls use this key.
+        self._current_key = key
+        self._operations_left_on_key = count
         return super().race(count, random)
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
-        """Return writes, first of the keys that `preserve` will replace."""
+        """Return writes to send just before a crash. They begin with the keys that `set_data_aside` will protect."""
         keys = islice(cycle(reversed(self._keys)), count)
         return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
-    def preserve(self) -> None:
-        """Replace half of the keys with new ones. The others show what becomes of writes on top of recovered data."""
+    def set_data_aside(self) -> None:
+        """Replace the second half of the keys with new ones, so that no later write hides a loss in them.
+
+        The first half stays in use, to test that the system handles new writes to data that it has recovered.
+        """
         for slot in range(len(self._keys) // 2, len(self._keys)):
-            new_key = len(self._keys) + len(self._preserved)
-            self._preserved.append(self._keys[slot])
+            new_key = len(self._keys) + len(self._keys_set_aside)  # The lowest number that was never a key.
+            self._keys_set_aside.append(self._keys[slot])
             self._keys[slot] = new_key
             self._last_seen[new_key] = None
-        self._left_on_key = 0
+        self._operations_left_on_key = 0
 
     def read_back(self) -> list[Invocation]:
-        """Return a read of each newly preserved key through every node."""
-        keys = self._preserved[self._read_back_count :]
-        self._read_back_count = len(self._preserved)
+        """Return a read of each key that was newly set aside, through every node."""
+        keys = self._keys_set_aside[self._read_back_count :]
+        self._read_back_count = len(self._keys_set_aside)
         return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
 
     def scripted(self, f: str, value: Any) -> Invocation:
@@ -98,10 +130,10 @@ class KeyValue(Workload):
                 return Invocation(f, [value, None])
             case ("write", [_, _]) | ("cas", [_, [_, _]]):
                 return Invocation(f, value)
-        forms = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
-        raise ValueError(f"a {f} takes {forms[f]}")
+        expected_value = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
+        raise ValueError(f"a {f} takes {expected_value[f]}")
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         key, value = invocation.value
         match invocation.f:
             case "read":
@@ -112,28 +144,32 @@ class KeyValue(Workload):
                 old, new = value
                 return {"type": "cas", "key": key, "from": old, "to": new}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Return `[key, value]`, and remember the value for a later cas."""
         key, value = invocation.value
         if invocation.f == "read":
             self._last_seen[key] = reply["value"]
             return Outcome("ok", [key, reply["value"]])
-        self._last_seen[key] = value if invocation.f == "write" else value[1]
+        if invocation.f == "write":
+            self._last_seen[key] = value
+        else:
+            _old, new = value
+            self._last_seen[key] = new
         return Outcome("ok", [key, value])
 
-    def absent(self, invocation: Invocation) -> Outcome:
+    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
         """Record a read of null. Maelstrom records a failure instead, and so misses a store that forgets keys."""
         key, _value = invocation.value
         self._last_seen[key] = None
         return Outcome("ok", [key, None])
 
     def final(self) -> list[Invocation]:
-        keys = sorted([*self._keys, *self._preserved])
+        keys = sorted([*self._keys, *self._keys_set_aside])
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
     def _next_key(self, random: Random) -> int:
         """Choose a random key. After several operations in a row, choose a different one if possible."""
         if self.options.in_a_row == 1:
             return random.choice(self._keys)
-        others = [key for key in self._keys if key != self._key]
-        return random.choice(others or [self._key])
+        other_keys = [key for key in self._keys if key != self._current_key]
+        return random.choice(other_keys or [self._current_key])

@@ -1,6 +1,10 @@
 """Maelstrom's simple workloads: `echo`, `unique-ids`, `broadcast`, `g-set`, `g-counter` and `pn-counter`.
 
 The messages follow Maelstrom's doc/workloads.md, so a node that was written for Maelstrom runs unchanged.
+
+The last four share the class `Commutative`. Clients update one replicated object through any node, and read it. The
+order of the updates does not matter, so all nodes must end with the same result. To test that, clients read every node
+after the load has ended and the nodes have had `settle` seconds to exchange their updates.
 """
 
 from itertools import count
@@ -11,11 +15,12 @@ from typing import Any, ClassVar, Literal
 import msgspec
 
 from chaosctl.workloads import workload
-from chaosctl.workloads.workload import Invocation, Options, Outcome, Share, Workload
+from chaosctl.workloads.workload import MAX_QUOTED_CHARS, Body, Invocation, Options, Outcome, Share, Workload
 
 Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
 
 TREE_FANOUT = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
+"""The number of children of each node in a tree."""
 
 
 class Echo(Workload):
@@ -28,20 +33,20 @@ class Echo(Workload):
     idempotent = frozenset({"echo"})
 
     def __post_init__(self) -> None:
-        self._sent = 0
+        self._echo_count = 0
 
     def next(self, client: int, random: Random) -> Invocation | None:
         """Use a new text each time, so that the reply to another request cannot pass as correct."""
-        self._sent += 1
-        return Invocation("echo", f"Please echo {self._sent}")
+        self._echo_count += 1
+        return Invocation("echo", f"Please echo {self._echo_count}")
 
     def scripted(self, f: str, value: Any) -> Invocation:
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         return {"type": "echo", "echo": invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if "echo" not in reply:
             raise ValueError("an echo_ok without `echo`")
         return Outcome("ok", reply["echo"])
@@ -52,37 +57,43 @@ class UniqueIds(Workload):
 
     operations = ("generate",)
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", reply["id"])
 
 
-class GrowingOptions(Options, frozen=True):
+# Workloads on one replicated object: a set, a counter, or the messages of a broadcast.
+
+
+class CommutativeOptions(Options, frozen=True):
     """What clients do."""
 
     reads: Share = 0.5
     """Share of reads."""
 
     def shares(self) -> dict[str, float]:
+        """Return the share of reads, and that of updates under both names that a subclass may give them."""
         return {"read": self.reads, "add": 1 - self.reads, "broadcast": 1 - self.reads}
 
 
-class BroadcastOptions(GrowingOptions, frozen=True):
+class BroadcastOptions(CommutativeOptions, frozen=True):
     """What clients do, and which nodes are neighbours."""
 
     topology: Topology = "grid"
     """Neighbours of each node: line, grid, tree2, tree3, tree4 or total."""
 
 
-class Growing(Workload):
-    """Base class for one replicated object whose updates commute. `operations` is ("read", the update)."""
+class Commutative(Workload):
+    """Base class for one replicated object whose updates commute. Clients update it and read it."""
 
-    Options: ClassVar[type[workload.Options]] = GrowingOptions
-    options: GrowingOptions
+    Options: ClassVar[type[workload.Options]] = CommutativeOptions
+    options: CommutativeOptions
     operations = ("read", "add")
     idempotent = frozenset({"read"})
     settle = 10.0
-    """Maelstrom's default."""
+    """Seconds without requests before the final reads. This is Maelstrom's default."""
 
+    update_operation: ClassVar[str] = "add"
+    """The name of the operation that is not "read"."""
     update_field: ClassVar[str] = "element"
     """The field of a request that carries the update."""
     read_field: ClassVar[str] = "value"
@@ -94,13 +105,13 @@ class Growing(Workload):
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.reads:
             return Invocation("read")
-        return Invocation(self.operations[1], self.update(random))
+        return Invocation(self.update_operation, self.next_update(random))
 
     def race(self, count: int, random: Random) -> list[Invocation]:
-        """Return only updates."""
-        return [Invocation(self.operations[1], self.update(random)) for _ in range(count)]
+        """Return updates to send at the same moment. Reads change nothing, so they cannot conflict."""
+        return [Invocation(self.update_operation, self.next_update(random)) for _ in range(count)]
 
-    def update(self, random: Random) -> Any:
+    def next_update(self, random: Random) -> Any:
         """Return the argument of the next update."""
         return next(self._next_element)
 
@@ -112,19 +123,21 @@ class Growing(Workload):
             raise ValueError(f"{f} takes what is added")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         if invocation.f == "read":
             return {"type": "read"}
         return {"type": invocation.f, self.update_field: invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         if invocation.f != "read":
             return Outcome("ok", invocation.value)
         value = reply[self.read_field]
-        if value is None and self.is_valid_read([]):  # Go encodes an empty slice as null. Maelstrom accepts it.
+        expects_list = self.is_valid_read([])
+        if value is None and expects_list:  # Go encodes an empty list as null, and Maelstrom accepts that.
             value = []
         if not self.is_valid_read(value):
-            raise ValueError(f"a read_ok whose `{self.read_field}` is {msgspec.json.encode(value).decode()[:60]}")
+            quoted = msgspec.json.encode(value).decode()[:MAX_QUOTED_CHARS]
+            raise ValueError(f"a read_ok whose `{self.read_field}` is {quoted}")
         return Outcome("ok", value)
 
     def is_valid_read(self, value: Any) -> bool:
@@ -135,11 +148,11 @@ class Growing(Workload):
         return [Invocation("read", node=node, final=True) for node in self.nodes]
 
 
-class GSet(Growing):
+class GSet(Commutative):
     """Clients `add` each element once, and `read` the whole set."""
 
 
-class Broadcast(Growing):
+class Broadcast(Commutative):
     """Clients `broadcast` each message once through any node, and `read` all messages that the node knows.
 
     chaosctl sends each node its neighbours (`topology`) after each start.
@@ -148,22 +161,24 @@ class Broadcast(Growing):
     Options = BroadcastOptions
     options: BroadcastOptions
     operations = ("read", "broadcast")
+    update_operation = "broadcast"
     update_field = "message"
     read_field = "messages"
 
-    def greeting(self, node: str) -> dict[str, Any]:
+    def greeting(self, node: str) -> Body:
         return {"type": "topology", "topology": neighbours(self.options.topology, self.nodes)}
 
 
-class GCounter(Growing):
+class GCounter(Commutative):
     """Clients `add` 0 to 4 to one counter, and `read` it."""
 
     update_field = "delta"
-    ambiguous = frozenset({"add"})
+    ambiguous = frozenset({"add"})  # A sum does not show which of the unanswered adds it includes.
     min_delta: ClassVar[int] = 0
+    max_delta: ClassVar[int] = 4
 
-    def update(self, random: Random) -> int:
-        return random.randint(self.min_delta, 4)
+    def next_update(self, random: Random) -> int:
+        return random.randint(self.min_delta, self.max_delta)
 
     def is_valid_read(self, value: Any) -> bool:
         return type(value) is int
@@ -175,14 +190,17 @@ class PnCounter(GCounter):
     min_delta = -5
 
 
+# The topologies of `broadcast`.
+
+
 def neighbours(topology: Topology, nodes: tuple[str, ...]) -> dict[str, list[str]]:
     """Return each node's neighbours. A grid is ceil(sqrt(N)) wide, and a tree is filled level by level."""
     if topology == "total":
         return {node: [other for other in nodes if other != node] for node in nodes}
     adjacent: dict[str, list[str]] = {node: [] for node in nodes}
-    for first, other in _edges(topology, len(nodes)):
-        adjacent[nodes[first]].append(nodes[other])
-        adjacent[nodes[other]].append(nodes[first])
+    for one, other in _edges(topology, len(nodes)):
+        adjacent[nodes[one]].append(nodes[other])
+        adjacent[nodes[other]].append(nodes[one])
     return adjacent
 
 
@@ -192,7 +210,7 @@ def _edges(topology: Topology, count: int) -> list[tuple[int, int]]:
         return [(i, i + 1) for i in range(count - 1)]
     if topology == "grid":
         width = ceil(sqrt(count))
-        across = [(i, i + 1) for i in range(count - 1) if (i + 1) % width]
+        across = [(i, i + 1) for i in range(count - 1) if (i + 1) % width != 0]  # Not from the end of a row.
         down = [(i, i + width) for i in range(count - width)]
         return across + down
     fanout = TREE_FANOUT[topology]

@@ -1,13 +1,22 @@
-"""Records the clients' operations in the history, each as an invocation and an outcome, and counts them."""
+"""Records the clients' operations in the history, which checks and metrics read, and counts them.
+
+As in Jepsen, each operation has two rows. The first has the type "invoke". The second has "ok" if the operation took
+effect, "fail" if it did not, and "info" if that is unknown.
+
+Two kinds of operations are marked in their rows. *Final reads* read the system's state after the load has ended.
+*Probes* test the system around a fault, and metrics ignore them.
+"""
+
+from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import count
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.history.records import Operation
-from chaosctl.workloads.workload import Invocation, Outcome, Workload
+from chaosctl.workloads.workload import Invocation, Outcome, OutcomeType, Workload
 
 
 class OperationLog:
@@ -20,7 +29,7 @@ class OperationLog:
         self._record = record
         self._indexes = count()
 
-    def invoked(self, sender: "Sender", node: str, invocation: Invocation, due_ns: int) -> None:
+    def record_invocation(self, sender: Sender, node: str, invocation: Invocation, due_ns: int) -> None:
         """Record the start of an operation that should have been sent at `due_ns`."""
         row = self._new_row("invoke", sender, node, invocation)
         row.waited = row.time - due_ns
@@ -28,25 +37,32 @@ class OperationLog:
             self.tally.invoked += 1
         self._record(row)
 
-    def completed(
-        self, sender: "Sender", node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int
+    def record_outcome(
+        self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int
     ) -> Operation:
-        """Record the outcome of an operation, and return its row."""
+        """Record the outcome of an operation, and return its row.
+
+        `overhead_ns` is the time that chaosctl itself added to the operation. Latency metrics leave it out.
+        """
         row = self._new_row(outcome.type, sender, node, invocation)
         row.overhead = overhead_ns
         if outcome.type == "ok":
             row.value = outcome.value
         if outcome.error is not None:
             row.error = outcome.error
+            # A refusal is an error that a healthy system gives too, such as for a lack of funds. It is no outage.
             row.refused = outcome.error[0] in self._workload.refusals.get(row.f, ())
         self._record(row)
+
         if not row.final:
             self.tally.outcomes[outcome.type] += 1
             if row.is_answer:
                 self.tally.answered += 1
         return row
 
-    def _new_row(self, row_type: str, sender: "Sender", node: str, invocation: Invocation) -> Operation:
+    def _new_row(
+        self, row_type: Literal["invoke"] | OutcomeType, sender: Sender, node: str, invocation: Invocation
+    ) -> Operation:
         return Operation(
             index=next(self._indexes),
             time=self._now_ns(),
@@ -73,8 +89,11 @@ class Tally(msgspec.Struct):
 
     invoked: int = 0
     answered: int = 0
+    """Operations that were ok, or that the system refused as a healthy one may."""
     final_answers: int = 0
+    """Final reads that were answered, and need not be sent again."""
     lagged: int = 0
-    """Operations that chaosctl got to more than `clients.MAX_LAG_NS`, or a whole timeout, late."""
+    """Operations that chaosctl itself was late for: by more than `clients.MAX_LAG_NS`, or by more than the timeout."""
     max_lag_ns: int = 0
+    """The longest that chaosctl was late for an operation."""
     outcomes: dict[str, int] = msgspec.field(default_factory=lambda: {"ok": 0, "fail": 0, "info": 0})

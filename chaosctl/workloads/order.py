@@ -1,10 +1,29 @@
-"""The `order` workload: each purchase must take effect in three services (orders, stock, payment) or in none."""
+"""The `order` workload: each purchase must take effect in three services (orders, stock, payment) or in none.
+
+Each service keeps accounts, as in the `bank` workload: the units of an item, or the money of a customer. An *audit*
+reads the accounts of one node. So an order that took the stock but not the payment shows as a difference between the
+audits. Clients audit now and then during the run, and audit every node at its end.
+
+    operation  value                                          result
+    buy        {"customer": "c0", "item": "i0", "price": 10}  the same
+    audit      null                                           the balance of each account on the node
+"""
 
 from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.workloads.bank import AUDITED_ROLE, balances_of
-from chaosctl.workloads.workload import BUSINESS_REFUSAL, Count, Invocation, Options, Outcome, Share, Workload
+from chaosctl.workloads.workload import (
+    BUSINESS_REFUSAL,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+)
 
 ORDER_FIELDS = {"customer", "item", "price"}
 
@@ -12,7 +31,7 @@ ORDER_FIELDS = {"customer", "item", "price"}
 class OrderOptions(Options, frozen=True):
     """What customers c0, c1, ... do with the items i0, i1, ..."""
 
-    of_pattern: ClassVar[tuple[str, ...]] = ("items", "customers")
+    inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items", "customers")
 
     items: Count = 5
     """Number of items. Default: as many as the pattern has."""
@@ -39,17 +58,19 @@ class OrderWorkload(Workload):
     Options = OrderOptions
     options: OrderOptions
     operations = ("buy", "audit")
-    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"buy": BUSINESS_REFUSAL}
-    exhaustible = frozenset({"buy"})
+    refusals: ClassVar[Refusals] = {"buy": BUSINESS_REFUSAL}
+    exhaustible = frozenset({"buy"})  # Once stock or money is used up, a healthy system refuses every order.
     idempotent = frozenset({"audit"})
 
     def __post_init__(self) -> None:
-        self.audited = self.placement.get(AUDITED_ROLE, self.nodes)
+        self._audited_nodes = self.placement.get(AUDITED_ROLE, self.nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.audits:
-            return Invocation("audit", node=random.choice(self.audited))
-        item = 0 if random.random() < self.options.hot else random.randrange(self.options.items)
+            return Invocation("audit", node=random.choice(self._audited_nodes))
+
+        is_hot = random.random() < self.options.hot
+        item = 0 if is_hot else random.randrange(self.options.items)
         customer = random.randrange(self.options.customers)
         price = random.randint(1, self.options.most)
         return Invocation("buy", {"customer": f"c{customer}", "item": f"i{item}", "price": price})
@@ -62,11 +83,15 @@ class OrderWorkload(Workload):
             raise ValueError("an audit takes no value")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
-        return {"type": "order", **invocation.value} if invocation.f == "buy" else {"type": "audit"}
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "audit":
+            return {"type": "audit"}
+        return {"type": "order", **invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        return Outcome("ok", invocation.value if invocation.f == "buy" else balances_of(reply))
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        if invocation.f == "audit":
+            return Outcome("ok", balances_of(reply))
+        return Outcome("ok", invocation.value)
 
     def final(self) -> list[Invocation]:
-        return [Invocation("audit", node=node, final=True) for node in self.audited]
+        return [Invocation("audit", node=node, final=True) for node in self._audited_nodes]

@@ -1,10 +1,19 @@
-"""The `tasks` workload: clients submit tasks. Workers may run a task several times, but only one run may count."""
+"""The `tasks` workload: clients submit tasks to a system that hands them to workers.
+
+If a worker seems to have failed, the system gives its task to another. So a task may have several *runs*, but the
+system must accept the result of only one. Each answer names that run, and an audit at the end lists the accepted run of
+every task. The checks compare the two.
+
+    operation  value  result
+    task       7      {"task": 7, "run": RUN}
+    audit      null   {"7": RUN, "8": ...}
+"""
 
 from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import Invocation, Outcome, Workload
+from chaosctl.workloads.workload import Body, Invocation, Outcome, Workload
 
 
 class Tasks(Workload):
@@ -30,10 +39,12 @@ class Tasks(Workload):
             raise ValueError("an audit takes no value")
         return Invocation(f, value)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
-        return {"type": "audit"} if invocation.f == "audit" else {"type": "submit", "task": invocation.value}
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "audit":
+            return {"type": "audit"}
+        return {"type": "submit", "task": invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Return the accepted run of one task or, for an audit, of every task."""
         if invocation.f == "task":
             return Outcome("ok", {"task": invocation.value, "run": str(reply["run"])})

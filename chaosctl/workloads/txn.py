@@ -3,15 +3,31 @@
 A transaction is a list of *micro-operations*, each a read or a write of one key. The reply repeats it with the reads
 filled in: `[["append", 3, 2], ["r", 3, null]]` may become `[["append", 3, 2], ["r", 3, [1, 2]]]`.
 
-Each value is written to its key only once, so a read identifies the write that it saw. A key is retired after
-`writes_per_key` writes, which keeps lists short. K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), section 7.
+The writes of a key have the values 1, 2, 3 and so on. No value is written to a key twice, so a read identifies the
+write that it saw. From that the checks derive which transaction depends on which. After `writes_per_key` writes, a new
+key takes the place of the old one, which keeps lists short.
+
+K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), section 7.
 """
 
-from collections import defaultdict
+from collections import Counter
 from random import Random
 from typing import Any, ClassVar, Literal
 
-from chaosctl.workloads.workload import CONDITION_FAILED, Count, Invocation, Options, Outcome, Share, Workload
+from chaosctl.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+)
+
+MicroOperation = list[Any]
+"""`[f, key, value]`, where `f` is "r", "w" or "append". A read has the value None until it is answered."""
 
 
 class TxnOptions(Options, frozen=True):
@@ -28,19 +44,19 @@ class TxnOptions(Options, frozen=True):
     retry: Literal["no", "elsewhere"] = "no"
 
 
-class _Txn(Workload):
-    """Base class of both workloads. `write` is the name of the micro-operation that writes."""
+class _Transactions(Workload):
+    """Base class of both workloads. `write_name` is the name of the micro-operation that writes."""
 
     Options = TxnOptions
     options: TxnOptions
     operations = ("txn",)
-    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"txn": CONDITION_FAILED}
-    write: ClassVar[str]
+    refusals: ClassVar[Refusals] = {"txn": CONDITION_FAILED}
+    write_name: ClassVar[str]
 
     def __post_init__(self) -> None:
         self._keys = list(range(self.options.keys))
-        self._new_key = self.options.keys
-        self._written: dict[int, int] = defaultdict(int)
+        self._next_unused_key = self.options.keys
+        self._write_counts: Counter[int] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:
         length = random.randint(1, self.options.longest)
@@ -50,13 +66,13 @@ class _Txn(Workload):
         """Return a transaction of `[["r", KEY], ["append" or "w", KEY, VALUE], ...]`."""
         parts = [self._parse_micro_operation(part) for part in value] if isinstance(value, list) else []
         if not parts or None in parts:
-            raise ValueError(f'a {f} takes [["r", key], ["{self.write}", key, value], ...]')
+            raise ValueError(f'a {f} takes [["r", key], ["{self.write_name}", key, value], ...]')
         return Invocation(f, parts)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         return {"type": "txn", "txn": invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Return the transaction with its reads filled in. Raises ValueError if it does not match the request."""
         answer = reply["txn"]
         if len(answer) != len(invocation.value):
@@ -73,10 +89,13 @@ class _Txn(Workload):
         return [Invocation("txn", reads, node=node, final=True) for node in self.nodes]
 
     def kind_of(self, invocation: Invocation) -> str:
-        """Tell read-only transactions apart: they do not show that writes work."""
+        """Return the kind of a transaction. After a fault, the runner waits until each kind works again.
+
+        Read-only transactions are a kind of their own, because their success does not show that writes work.
+        """
         return "read-only txn" if all(part[0] == "r" for part in invocation.value) else "txn"
 
-    def _check_micro_operation(self, sent: list[Any], answered: list[Any]) -> None:
+    def _check_micro_operation(self, sent: MicroOperation, answered: MicroOperation) -> None:
         """Raise ValueError unless the answer repeats a write, or fills in a read."""
         f, key, value = sent
         reply_f, reply_key, reply_value = answered
@@ -84,42 +103,44 @@ class _Txn(Workload):
         changes_write = not is_read and reply_value != value
         if reply_f != f or reply_key != key or changes_write:
             raise ValueError(f"{sent} was answered by {list(answered)}")
-        if is_read and self.write == "append" and not isinstance(reply_value, list | None):
+        if is_read and self.write_name == "append" and not isinstance(reply_value, list | None):
             raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
 
-    def _random_micro_operation(self, random: Random) -> list[Any]:
+    def _random_micro_operation(self, random: Random) -> MicroOperation:
+        """Return a read or a write of a key in use. After a key's last write, a new key takes its slot."""
         slot = random.randrange(len(self._keys))
         key = self._keys[slot]
         if random.random() < self.options.reads:
             return ["r", key, None]
-        self._written[key] += 1
-        if self._written[key] == self.options.writes_per_key:
-            self._keys[slot] = self._new_key
-            self._new_key += 1
-        return [self.write, key, self._written[key]]
+        self._write_counts[key] += 1
+        if self._write_counts[key] == self.options.writes_per_key:
+            self._keys[slot] = self._next_unused_key
+            self._next_unused_key += 1
+        return [self.write_name, key, self._write_counts[key]]
 
-    def _parse_micro_operation(self, part: Any) -> list[Any] | None:
+    def _parse_micro_operation(self, part: Any) -> MicroOperation | None:
+        """Return a micro-operation of a script in its full form, or None if it is invalid."""
         match part:
             case ["r", key]:
                 return ["r", key, None]
-            case [f, key, value] if f == self.write:
+            case [f, key, value] if f == self.write_name:
                 return [f, key, value]
         return None
 
 
-class TxnListAppend(_Txn):
+class TxnListAppend(_Transactions):
     """Transactions read lists and append to them: `["r", key, null]` and `["append", key, element]`.
 
     An unused list reads as null or empty. At the end, clients read the current keys through every node.
     """
 
-    write = "append"
+    write_name = "append"
 
 
-class TxnRwRegister(_Txn):
+class TxnRwRegister(_Transactions):
     """Transactions read and write registers: `["r", key, null]` and `["w", key, value]`.
 
     An unused register reads as null. If you can choose, use `txn-list-append`: checks find more with lists.
     """
 
-    write = "w"
+    write_name = "w"

@@ -8,12 +8,18 @@ Timing, timeouts and recording are left to `clients.py`. For example, in `key-va
     reply    {"type": "read_ok", "value": 7}
     outcome  Outcome("ok", [3, 7])
 
-The *load* is the operations that `next` chooses. *Final reads* follow it, and show the checks what the system kept.
+A run uses its workload in this order:
+
+- The *load* is the operations that `next` chooses. It runs during the faults, and for a *grace period* after them.
+- Then clients send nothing for the `settle` time, so that replicas can catch up.
+- The *final reads* (`final`) show the checks what the system has kept.
+
+An operation without an answer is *indeterminate*: it may have taken effect, or may still do so.
 """
 
 from dataclasses import dataclass
 from random import Random
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
 
@@ -21,6 +27,18 @@ Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 """A fraction of all operations."""
 
 Count = Annotated[int, msgspec.Meta(ge=1)]
+
+Body = dict[str, Any]
+"""The JSON body of a request or a reply. A reply comes from the system under test, and may have any shape."""
+
+OutcomeType = Literal["ok", "fail", "info"]
+"""Jepsen's three results: the operation took effect, it did not, or it is indeterminate."""
+
+Refusals = dict[str, tuple[str, ...]]
+"""Names of errors by operation."""
+
+MAX_QUOTED_CHARS = 60
+"""How much of a malformed reply the history quotes."""
 
 CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
 """Errors that say that the data did not allow an operation."""
@@ -32,14 +50,18 @@ BUSINESS_REFUSAL = (*CONDITION_FAILED, "abort")
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
     """Options of a workload with their defaults. The text below each option says what it does."""
 
-    of_pattern: ClassVar[tuple[str, ...]] = ()
+    inherited_from_pattern: ClassVar[tuple[str, ...]] = ()
     """Names of options that default to the pattern's option of the same name."""
 
     retry: str = "no"
     """"elsewhere": a refused client asks the leader or the next node, within the timeout. "no": the operation fails."""
 
     def shares(self) -> dict[str, float]:
-        """Return the share of each operation in the load, for those that options can turn off."""
+        """Return the highest share of the load that each operation can have with these options.
+
+        Only a share of 0 matters: it tells the validation of an experiment that clients never send this operation. An
+        operation that is not listed counts as sent.
+        """
         return {}
 
 
@@ -49,6 +71,7 @@ class Invocation(msgspec.Struct, frozen=True):
     f: str
     """The operation's name, as in Jepsen."""
     value: Any = None
+    """Its argument, as the history shows it."""
     node: str | None = None
     """The node that must receive it. None leaves the choice to the client."""
     final: bool = False
@@ -56,7 +79,7 @@ class Invocation(msgspec.Struct, frozen=True):
     extra: dict[str, Any] | None = None
     """More fields of the request, which the history does not record."""
     probe: bool = False
-    """Whether it is sent in addition to the workload. Metrics ignore probes."""
+    """Whether it is an extra operation that tests the system around a fault, or a retry. Metrics ignore probes."""
     retries: int = 0
     """How often it has been sent before."""
 
@@ -64,17 +87,17 @@ class Invocation(msgspec.Struct, frozen=True):
 class Outcome(msgspec.Struct, frozen=True):
     """The result of an operation."""
 
-    type: str
-    """One of ok, fail (it had no effect) and info (it may have had one)."""
+    type: OutcomeType
     value: Any = None
+    """What the history shows for an operation that is ok."""
     error: list[Any] | None = None
     """The error's name, optionally followed by a text."""
 
 
-def whole(value: Any) -> int:
+def require_int(value: Any) -> int:
     """Return an integer from a reply. Raises ValueError for anything else, such as 9.5, "9" or true."""
     if type(value) is not int:
-        raise ValueError(f"{str(value)[:60]!r} is not a whole number")
+        raise ValueError(f"{str(value)[:MAX_QUOTED_CHARS]!r} is not a whole number")
     return value
 
 
@@ -94,17 +117,25 @@ class Workload:
 
     Options: ClassVar[type[Options]] = Options
     operations: ClassVar[tuple[str, ...]]
+    """The names of all operations, including those of the final reads."""
     idempotent: ClassVar[frozenset[str]] = frozenset()
-    """Operations that change nothing. Without an answer they fail, while others are indeterminate."""
-    refusals: ClassVar[dict[str, tuple[str, ...]]] = {}
-    """By operation, the errors with which a healthy system refuses it. They count as available."""
+    """Operations that change nothing. One without an answer counts as failed, because it cannot have had an effect."""
+    refusals: ClassVar[Refusals] = {}
+    """By operation, the errors with which a healthy system refuses it. Such an answer counts as available."""
     ambiguous: ClassVar[frozenset[str]] = frozenset()
-    """Operations whose effect no later read can identify. Each one without an answer weakens the checks, so clients
-    send only one at a time to a node that has stopped answering."""
+    """Operations whose effect no later read can identify, such as adding 1 to a counter.
+
+    Each indeterminate one widens the range of results that the checks must accept. So clients send only one at a time
+    to a node that has stopped answering.
+    """
     exhaustible: ClassVar[frozenset[str]] = frozenset()
     """Operations that a healthy system may refuse for ever, because money or stock is used up."""
     exclusive: ClassVar[frozenset[str]] = frozenset()
-    """Operations on something that one client holds. A refusal is final, and may be due to a lost answer."""
+    """Operations on something that only one client can hold, such as a lock.
+
+    A healthy system may refuse them for ever: the holder may be a client whose own answer was lost. So a refusal is no
+    sign of an outage, and a refused final read is not sent again.
+    """
 
     def __post_init__(self) -> None:
         """Set up the state of a subclass."""
@@ -114,29 +145,35 @@ class Workload:
         return Invocation(self.operations[0])
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        """Return the operation for a step of `workload.script`. Raises ValueError if the value is invalid."""
+        """Return the operation for a step of `workload.script`, where an experiment lists its operations by hand.
+
+        Raises ValueError if the value is invalid.
+        """
         if value is not None:
             raise ValueError(f"{f} takes no value")
         return Invocation(f)
 
-    def request(self, invocation: Invocation) -> dict[str, Any]:
+    def request(self, invocation: Invocation) -> Body:
         """Return the message body of an operation, without msg_id. Must have no side effects."""
         return {"type": invocation.f.replace("-", "_")}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         """Interpret a reply that is not an error. KeyError, TypeError or ValueError mark it as malformed."""
         raise NotImplementedError
 
     def final(self) -> list[Invocation]:
-        """Return the final reads, after the grace period, when all faults and the load have ended."""
+        """Return the final reads. Clients send them when all faults and the load have ended."""
         return []
 
-    # Around the faults of a stepwise run (runner/steps.py).
+    # A *stepwise* run injects one fault after another, and tests the system around each (runner/steps.py). In addition
+    # to the load, it uses the following members in this order:
+    #
+    #     race --> set is_holding --> last_writes --> the fault --> set_data_aside --> read_back --> clear is_holding
 
     held_back: ClassVar[frozenset[str]] = frozenset()
-    """Operations that `next` replaces with others while `is_holding`."""
+    """Operations that `next` must not choose while `is_holding`, such as a release or a dequeue."""
     is_holding = False
-    """Set around a fault, so that it finds a lock held or a queue filled."""
+    """The runner sets this around a fault, so that the fault finds a lock held or a queue filled."""
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return about `count` operations that conflict if they are sent at the same moment."""
@@ -147,8 +184,8 @@ class Workload:
         """Return about `count` operations to send just before a crash."""
         return self.race(count, random)
 
-    def preserve(self) -> None:
-        """Take some data out of use, so that later writes cannot hide the damage from a fault."""
+    def set_data_aside(self) -> None:
+        """Stop writing to some of the data, so that later writes cannot overwrite the damage from a fault."""
 
     def read_back(self) -> list[Invocation]:
         """Return the operations that read the state after a fault. By default, these are the final reads."""
@@ -160,21 +197,21 @@ class Workload:
     """Default idle time before the final reads, in seconds."""
 
     def kind_of(self, invocation: Invocation) -> str:
-        """Return the name under which an operation must work again after a fault."""
+        """Return the kind of an operation. A system has recovered from a fault only when each kind works again."""
         return invocation.f
 
     def retry(self, invocation: Invocation) -> Invocation | None:
         """Return the operation to send after this one got an error or no answer, or None to give up."""
         return None
 
-    def greeting(self, node: str) -> dict[str, Any] | None:
+    def greeting(self, node: str) -> Body | None:
         """Return a message body, without msg_id, that a node must answer after each start, before any operation."""
         return None
 
-    def absent(self, invocation: Invocation) -> Outcome | None:
+    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome | None:
         """Return the result of a read that got `key-does-not-exist`, or None to treat that as an error."""
         return None
 
-    def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+    def observe(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         """Observe the result of an operation. Return a further final read, if this result calls for one."""
         return None

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pymysql
 
-from chaosctl.backends.launch import is_serving, server
-from chaosctl.linux.users import our_user
+from chaosctl.backends.launch import create_server, is_serving
+from chaosctl.linux.users import current_user
 
 ADDRESS = "@:lost-commit"
 UNKNOWN_XID = 1397
@@ -23,7 +23,7 @@ THREADS, COMMITS = 8, 500
 
 def connect():
     socket = "\0" + ADDRESS.removeprefix("@")
-    return pymysql.connect(unix_socket=socket, user=our_user(), autocommit=True, ssl_disabled=True)
+    return pymysql.connect(unix_socket=socket, user=current_user(), autocommit=True, ssl_disabled=True)
 
 
 def run(connection, statement):
@@ -35,7 +35,7 @@ def run(connection, statement):
 @contextmanager
 def running(folder):
     """Run a server on this data directory for the duration of the block."""
-    mariadb = server("mariadb", folder, ADDRESS)
+    mariadb = create_server("mariadb", folder, ADDRESS)
     with subprocess.Popen(mariadb.start()[0], stderr=subprocess.DEVNULL) as process:
         while not is_serving(mariadb):
             time.sleep(0.05)

@@ -7,8 +7,7 @@ import subprocess
 
 import pytest
 
-from chaosctl.backends.launch import is_serving, load_server
-from chaosctl.backends.launch import server as make_server
+from chaosctl.backends.launch import create_server, is_serving, load_server
 from chaosctl.linux import programs
 from chaosctl.linux.process_tree import signal_tree
 from tests.conftest import HANG_TIMEOUT_S
@@ -18,7 +17,7 @@ from tests.waiting import wait_until
 def need(*kinds):
     """Skip the test if a server or its driver is missing. Fail instead if CHAOSCTL_SERVERS is "required"."""
     for kind in kinds:
-        if missing := load_server(kind).missing():
+        if missing := load_server(kind).install_command():
             if os.environ.get("CHAOSCTL_SERVERS") == "required":
                 pytest.fail(f"{missing} (or: make servers)")
             pytest.skip(missing)
@@ -36,8 +35,9 @@ def server(request, tmp_path_factory):
     """Start a server, and yield its address in the format of `settings.database`."""
     kind = request.param
     need(kind)
-    folder, address = tmp_path_factory.mktemp(kind) / "data", f"@:chaosctl-test-{secrets.token_hex(6)}"
-    database = make_server(kind, folder, address)
+    folder = tmp_path_factory.mktemp(kind) / "data"
+    address = f"@:chaosctl-test-{secrets.token_hex(6)}"  # An abstract Unix socket, which needs no file.
+    database = create_server(kind, folder, address)
     (command,) = database.start()
     process = subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL)
     try:

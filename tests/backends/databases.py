@@ -63,8 +63,7 @@ class Case:
     @property
     def text(self) -> str:
         """Return the experiment's file."""
-        built_in, ours = (folder / f"{self.name}.toml" for folder in FOLDERS)
-        return (built_in if built_in.is_file() else ours).read_text(encoding="utf-8")
+        return read_experiment(self.name)
 
     @property
     def slowdown(self) -> int:
@@ -88,34 +87,41 @@ class Outcome:
 NOT_RUN = Outcome("not run")
 
 
-def names() -> list[str]:
+def experiment_names() -> list[str]:
     """Return the experiments of every pattern that has a database, but those that name a backend or a broker."""
     folders = sorted(name for name in PATTERNS if issubclass(load_pattern(name).options, DatabaseOptions))
     paths = [path for root in FOLDERS for folder in folders for path in (root / folder).glob("*.toml")]
-    return sorted(f"{path.parent.name}/{path.stem}" for path in paths if not _has_a_server(path))
+    return sorted(f"{path.parent.name}/{path.stem}" for path in paths if not _chooses_its_own_server(path))
 
 
-def _has_a_server(path: Path) -> bool:
+def read_experiment(name: str) -> str:
+    """Return the text of a built-in experiment, or of one that only the tests have."""
+    built_in, test_only = (folder / f"{name}.toml" for folder in FOLDERS)
+    file = built_in if built_in.is_file() else test_only
+    return file.read_text(encoding="utf-8")
+
+
+def _chooses_its_own_server(path: Path) -> bool:
     options = tomli.loads(path.read_text(encoding="utf-8"))["system"].get("options", {})
     return bool(options.keys() & {"backend", "broker"})
 
 
-def slowed(text: str, slowdown: int) -> str:
+def slow_down(text: str, slowdown: int) -> str:
     """Return an experiment in slow motion."""
-    text = DURATION.sub(lambda found: f'"{duration_text(parse_duration(found[1]) * slowdown)}"', text)
-    return RATE.sub(lambda found: f"rate = {float(found[1]) / slowdown:g}", text)
+    text = DURATION.sub(lambda match: f'"{duration_text(parse_duration(match[1]) * slowdown)}"', text)
+    return RATE.sub(lambda match: f"rate = {float(match[1]) / slowdown:g}", text)
 
 
-def slowed_defaults(text: str, slowdown: int) -> Iterator[str]:
+def slow_default_overrides(text: str, slowdown: int) -> Iterator[str]:
     """Yield `--set` overrides that slow down the durations that an experiment leaves at their defaults."""
     experiment = load(text, catalogue())
     pattern = load_pattern(experiment.system.pattern or "")
-    given = tomli.loads(text)
+    written_keys = tomli.loads(text)
     if experiment.grace is None:
         yield f"grace={duration_text(pattern.grace * slowdown)}"
     if experiment.settle is None:
         yield f"settle={duration_text((pattern.settle or 0) * slowdown)}"
-    if "timeout" not in given["workload"]:
+    if "timeout" not in written_keys["workload"]:
         yield f"workload.timeout={duration_text(experiment.workload.timeout * slowdown)}"
     for name, default in _duration_defaults(pattern.options):
         if name not in experiment.system.options:
@@ -131,27 +137,27 @@ def _duration_defaults(options: type[Options]) -> Iterator[tuple[str, float]]:
 
 def run_case(case: Case) -> Outcome:
     """Run a case in slow motion, in a subprocess."""
-    settings = [f"system.options.backend={case.backend}", *slowed_defaults(case.text, case.slowdown)]
+    settings = [f"system.options.backend={case.backend}", *slow_default_overrides(case.text, case.slowdown)]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "experiment.toml"
-        file.write_text(slowed(case.text, case.slowdown), encoding="utf-8")
-        words = [word for setting in settings for word in ("--set", setting)]
-        command = [sys.executable, "-m", "chaosctl", "run", str(file), *words, "--json", "--results", folder]
-        done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
-    if not done.stdout:
-        return Outcome("run error", done.stderr.strip()[-300:] or f"exit code {done.returncode}")
+        file.write_text(slow_down(case.text, case.slowdown), encoding="utf-8")
+        set_flags = [f"--set={setting}" for setting in settings]
+        command = [sys.executable, "-m", "chaosctl", "run", str(file), *set_flags, "--json", "--results", folder]
+        process = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
+    if not process.stdout:
+        return Outcome("run error", process.stderr.strip()[-300:] or f"exit code {process.returncode}")
 
-    findings = json.loads(done.stdout)["verdict"]
-    violated = [name for name, check in findings["checks"].items() if check["valid"] == "fail"]
-    verdict = _verdict_text(findings["verdict"], violated)
-    if findings["as_expected"]:
+    verdict_json = json.loads(process.stdout)["verdict"]
+    violated = [name for name, check in verdict_json["checks"].items() if check["valid"] == "fail"]
+    verdict = _verdict_text(verdict_json["verdict"], violated)
+    if verdict_json["as_expected"]:
         return Outcome(verdict)
-    return Outcome(verdict, "; ".join([findings["why"], *findings["reasons"]]))
+    return Outcome(verdict, "; ".join([verdict_json["why"], *verdict_json["reasons"]]))
 
 
-def expected(name: str) -> str:
+def expected_verdict(name: str) -> str:
     """Return what an experiment expects, in a few words."""
-    expect = tomli.loads(Case(name, "").text).get("expect", {})
+    expect = tomli.loads(read_experiment(name)).get("expect", {})
     return _verdict_text(expect.get("verdict", "pass"), expect.get("violates", []))
 
 
@@ -159,27 +165,21 @@ def _verdict_text(verdict: str, violated: list[str]) -> str:
     return f"{verdict}: {', '.join(violated)}" if violated else verdict
 
 
-def rows(wanted: list[str]) -> tuple[list[str], list[str]]:
-    """Return the table's rows of these experiments, and what was not as expected."""
+def run_all(names: list[str]) -> dict[Case, Outcome]:
+    """Run these experiments on every backend on which they make sense."""
     cases = [
         Case(name, backend)
-        for name in wanted
+        for name in names
         for backend in BACKENDS
         if backend == "embedded" or name not in EMBEDDED_ONLY
     ]
     with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
-        outcomes = dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
+        return dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
 
-    lines = []
-    for name in wanted:
-        cells = [outcomes.get(Case(name, backend), NOT_RUN).verdict for backend in BACKENDS]
-        lines.append(f"| {name} | {expected(name)} | {' | '.join(cells)} |")
 
-    unexpected = []
-    for case, outcome in outcomes.items():
-        if outcome.why_unexpected:
-            unexpected.append(f"{case.name} on {case.backend}: {outcome}")
-    return lines, unexpected
+def table_row(name: str, outcomes: dict[Case, Outcome]) -> str:
+    verdicts = [outcomes.get(Case(name, backend), NOT_RUN).verdict for backend in BACKENDS]
+    return f"| {name} | {expected_verdict(name)} | {' | '.join(verdicts)} |"
 
 
 def _run_and_log(case: Case) -> Outcome:
@@ -190,9 +190,15 @@ def _run_and_log(case: Case) -> Outcome:
 
 def main() -> int:
     """Run, print the table, and then what was not as expected."""
-    word = sys.argv[1] if sys.argv[1:] else ""
-    lines, unexpected = rows([name for name in names() if word in name])
-    print("\n".join([*HEADER, *lines, "", *unexpected]))
+    name_filter = sys.argv[1] if len(sys.argv) > 1 else ""
+    names = [name for name in experiment_names() if name_filter in name]
+    outcomes = run_all(names)
+
+    rows = [table_row(name, outcomes) for name in names]
+    unexpected = [
+        f"{case.name} on {case.backend}: {outcome}" for case, outcome in outcomes.items() if outcome.why_unexpected
+    ]
+    print("\n".join([*HEADER, *rows, "", *unexpected]))
     return 1 if unexpected else 0
 
 

@@ -1,26 +1,28 @@
 """Runs with Redis as the broker: acknowledged messages survive a crash, or a check fails.
 
-A half message is one that the broker holds back until its producer commits. The `on_processes` fixture
-(tests/conftest.py) runs a named experiment on real processes. `need` (conftest.py) skips a test whose server is
-not installed.
+Each experiment states its expected verdict in its own file, so most tests only run it and assert `as_expected`.
 """
 
 import pytest
 
 from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput, ExitCode, Missing
+from chaosctl.errors import BadInput, ExitCode, MissingRequirement
 from chaosctl.experiment.load import load
 from tests.backends.conftest import need
 from tests.conftest import text_of
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
-LONG = pytest.mark.conformance
+CONFORMANCE_ONLY = pytest.mark.conformance
 
 
 @pytest.mark.parametrize(
     "name",
-    ["redis-append-only", pytest.param("redis-relay-crash", marks=LONG), pytest.param("redis-order", marks=LONG)],
+    [
+        "redis-append-only",
+        pytest.param("redis-relay-crash", marks=CONFORMANCE_ONLY),
+        pytest.param("redis-order", marks=CONFORMANCE_ONLY),
+    ],
 )
 def test_a_persistent_broker_delivers_despite_faults(name, on_processes):
     need("redis")
@@ -38,9 +40,14 @@ def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processe
 
 @pytest.mark.parametrize(
     "name",
-    ["redis-append-only", pytest.param("redis-snapshots", marks=LONG), pytest.param("redis-order", marks=LONG)],
+    [
+        "redis-append-only",
+        pytest.param("redis-snapshots", marks=CONFORMANCE_ONLY),
+        pytest.param("redis-order", marks=CONFORMANCE_ONLY),
+    ],
 )
 def test_half_messages_are_as_durable_as_redis_is_configured(name, on_processes):
+    """A half message is one that the broker holds back until its producer commits."""
     need("redis")
     run = on_processes(f"message-transaction/{name}")
     assert run.as_expected, run.why
@@ -48,10 +55,14 @@ def test_half_messages_are_as_durable_as_redis_is_configured(name, on_processes)
 
 def test_a_dead_letter_does_not_count_as_lost(on_processes):
     need("redis")
-    redis = ['system.options.broker="redis"', 'system.options.broker_sync="everysec"']
-    run = on_processes(
-        "message-transaction/order-unpaid", overrides=[*redis, 'expect.checks=["acknowledged-messages"]']
-    )
+    overrides = [
+        'system.options.broker="redis"',
+        'system.options.broker_sync="everysec"',
+        'expect.checks=["acknowledged-messages"]',
+    ]
+
+    run = on_processes("message-transaction/order-unpaid", overrides=overrides)
+
     assert run.as_expected, run.why
     if not run.events("dead_lettered") and (why := run.finished.verdict.disturbance):
         pytest.skip(why)  # The run may have ended before the last redelivery.
@@ -62,7 +73,7 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
 @pytest.mark.usefixtures("nothing_installed")
 def test_a_missing_broker_names_its_package(on_processes):
     with pytest.raises(
-        Missing, match=r"unknown, not run: redis is not installed\. Run: apt-get install redis-server"
+        MissingRequirement, match=r"unknown, not run: redis is not installed\. Run: apt-get install redis-server"
     ) as missing:
         on_processes("outbox/redis-append-only")
     assert missing.value.exit_code == ExitCode.UNKNOWN

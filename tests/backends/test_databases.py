@@ -1,18 +1,30 @@
-"""`make databases` names experiments that exist, and its slow motion changes nothing but times."""
+"""Tests of `databases.py`, the script behind `make databases`, which runs experiments slowed down on real servers."""
 
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment.load import load
 from tests.backends import databases
 
+CASE = databases.Case("two-phase-commit/partition", backend="embedded")
+SLOWDOWN = 4
+
 
 def test_the_exceptions_name_existing_experiments():
-    assert {*databases.EMBEDDED_ONLY, *databases.SLOWDOWN_OVERRIDES} <= set(databases.names())
+    assert {*databases.EMBEDDED_ONLY, *databases.SLOWDOWN_OVERRIDES} <= set(databases.experiment_names())
 
 
 def test_slow_motion_changes_times_and_the_rate_and_nothing_else():
-    case = databases.Case("two-phase-commit/partition", "embedded")
-    usual, slow = (load(text, catalogue()) for text in (case.text, databases.slowed(case.text, 4)))
-    assert (slow.duration, slow.workload.rate) == (usual.duration * 4, usual.workload.rate / 4)
-    assert slow.faults[0].at.low == usual.faults[0].at.low * 4
-    assert (slow.expect, slow.seed, slow.faults[0].groups) == (usual.expect, usual.seed, usual.faults[0].groups)
-    assert "system.options.vote_timeout=400ms" in list(databases.slowed_defaults(case.text, 4))
+    original = load(CASE.text, catalogue())
+
+    slow = load(databases.slow_down(CASE.text, SLOWDOWN), catalogue())
+
+    assert slow.duration == original.duration * SLOWDOWN
+    assert slow.faults[0].at.low == original.faults[0].at.low * SLOWDOWN
+    assert slow.workload.rate == original.workload.rate / SLOWDOWN
+    assert slow.expect == original.expect
+    assert slow.seed == original.seed
+    assert slow.faults[0].groups == original.faults[0].groups
+
+
+def test_slow_motion_also_stretches_the_default_timeouts_of_the_pattern():
+    overrides = list(databases.slow_default_overrides(CASE.text, SLOWDOWN))
+    assert "system.options.vote_timeout=400ms" in overrides  # The default is 100 ms.

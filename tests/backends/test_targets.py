@@ -12,39 +12,60 @@ from tests.conftest import plan_of
 EXPERIMENT = """
 name = "aimed"
 duration = "2s"
+
 [system]
 pattern = "two-phase-commit"
 nodes = 3
-options = {{ backend = "{backend}" }}
-[[faults]]
-{fault}
-at = "1s"
 """
 
-CRASH = 'kind = "crash"\ntarget = "{}"'
-DISCONNECT = 'kind = "disconnect"\ntarget = "{}"'
-FULL_DISK = 'kind = "disk"\nmode = "full"\ntarget = "n2-db"'
+
+def plan_with(backend, fault):
+    """Return the plan of EXPERIMENT on this backend. `fault` has the keys of its only fault."""
+    return plan_of(EXPERIMENT, overrides=[f"system.options.backend={backend}", f'faults=[{{ at = "1s", {fault} }}]'])
 
 
 @pytest.mark.parametrize(
-    "fault", [CRASH.format("n2-db"), DISCONNECT.format("n3-db"), FULL_DISK, 'kind = "pause"\ntarget = ["n2", "n2-db"]']
-)
-def test_supported_faults_may_target_a_server(fault):
-    assert plan_of(EXPERIMENT.format(backend="postgresql", fault=fault)).experiment.faults
-
-
-@pytest.mark.parametrize(
-    ("backend", "fault", "why"),
+    "fault",
     [
-        ("postgresql", 'kind = "clock"\ntarget = "n2-db"\ndrift = 0.1', "Only the faults crash, pause, disconnect"),
-        ("postgresql", FULL_DISK.replace("full", "fsync-error"), "Only the faults crash, pause, disconnect and disk"),
-        ("postgresql", CRASH.format("n1-db"), 'unknown target "n1-db"'),
-        ("embedded", CRASH.format("n2-db"), 'unknown target "n2-db"'),
-        ("postgresql", DISCONNECT.format("n2"), 'unknown database server "n2"'),
-        ("embedded", DISCONNECT.format("n2-db"), '"n2-db" is not a database server'),
+        'kind = "crash", target = "n2-db"',
+        'kind = "disconnect", target = "n3-db"',
+        'kind = "disk", mode = "full", target = "n2-db"',
+        'kind = "pause", target = ["n2", "n2-db"]',
     ],
 )
-def test_a_fault_with_an_unsuitable_target_is_rejected(backend, fault, why):
-    with pytest.raises(BadInput) as refused:
-        plan_of(EXPERIMENT.format(backend=backend, fault=fault))
-    assert why in str(refused.value)
+def test_supported_faults_may_target_a_server(fault):
+    assert plan_with("postgresql", fault).experiment.faults
+
+
+@pytest.mark.parametrize(
+    ("backend", "fault", "message"),
+    [
+        pytest.param(
+            "postgresql",
+            'kind = "clock", target = "n2-db", drift = 0.1',
+            "Only the faults crash, pause, disconnect",
+            id="unsupported-kind",
+        ),
+        pytest.param(
+            "postgresql",
+            'kind = "disk", mode = "fsync-error", target = "n2-db"',
+            "Only the faults crash, pause, disconnect and disk",
+            id="unsupported-disk-mode",
+        ),
+        pytest.param("postgresql", 'kind = "crash", target = "n1-db"', 'unknown target "n1-db"', id="manager"),
+        pytest.param("embedded", 'kind = "crash", target = "n2-db"', 'unknown target "n2-db"', id="crash-embedded"),
+        pytest.param(
+            "postgresql", 'kind = "disconnect", target = "n2"', 'unknown database server "n2"', id="disconnect-node"
+        ),
+        pytest.param(
+            "embedded",
+            'kind = "disconnect", target = "n2-db"',
+            '"n2-db" is not a database server',
+            id="disconnect-embedded",
+        ),
+    ],
+)
+def test_a_fault_with_an_unsuitable_target_is_rejected(backend, fault, message):
+    with pytest.raises(BadInput) as raised:
+        plan_with(backend, fault)
+    assert message in str(raised.value)

@@ -1,11 +1,12 @@
 """Histories with planted anomalies, as (anomaly, weakest level that forbids it, history).
 
-`txn_stores.parse_history` describes the notation.
+A transaction is `process: micro-operations`. `A; B` means that A ends before B starts, and `A | B` that they are
+concurrent. `0 fail:` is a transaction that aborted, and `2*:` one that is still open during the next group.
 
 The names are those of Adya's thesis and of Elle. `chaosctl/checkers/isolation/anomalies.py` defines them.
 """
 
-PLANTED = [
+PLANTED_ANOMALIES = [
     # Lists: `+x1` appends 1 to x, and `x[1,2]` reads x.
     ("G0", "read-uncommitted", "0: +x1 +y1 | 1: +x2 +y2; 2: x[1,2] y[2,1]"),
     ("G1a", "read-committed", "0 fail: +x1; 1: x[1]"),

@@ -7,7 +7,7 @@ linearizable by chance.
 
 from random import Random
 
-from chaosctl.checkers.linearizable_models import (
+from chaosctl.checkers.linearizability.models import (
     IMPOSSIBLE,
     KeyValue,
     Log,
@@ -20,16 +20,20 @@ from chaosctl.checkers.linearizable_models import (
     Register,
     Set,
 )
-from chaosctl.checkers.linearizable_plan import Step
+from chaosctl.checkers.linearizability.plan import Step
 
-Drawn = tuple[str, object]
+DrawnOperation = tuple[str, object]
 """The name of an operation, and its argument or answer."""
 
+INDETERMINATE_SHARE = 0.25
 TEXTS = ("", "x", "y", "xy", "yx", "xx")
 LISTS = ((), (1,), (2,), (1, 2), (2, 1))
 
 
-def _register(random: Random) -> Drawn:
+# One function per model draws an operation. A name that is listed twice is twice as likely.
+
+
+def _draw_register(random: Random) -> DrawnOperation:
     f = random.choice(("read", "read", "write", "write", "cas"))
     values = {
         "read": random.choice((None, 0, 1, 2)),
@@ -39,65 +43,65 @@ def _register(random: Random) -> Drawn:
     return f, values[f]
 
 
-def _unique(random: Random) -> Drawn:
+def _draw_unique_register(random: Random) -> DrawnOperation:
     """Draw from more values and write less often, so that many histories write no value twice."""
     f = random.choice(("read", "read", "read", "write", "write", "cas"))
-    seen = random.choice((None, 1, 2, 3, 4))
-    written = random.randrange(1, 5)
-    values = {"read": seen, "write": written, "cas": (seen, written)}
+    old_value = random.choice((None, 1, 2, 3, 4))
+    new_value = random.randrange(1, 5)
+    values = {"read": old_value, "write": new_value, "cas": (old_value, new_value)}
     return f, values[f]
 
 
-def _store(random: Random) -> Drawn:
+def _draw_store(random: Random) -> DrawnOperation:
     f = random.choice(("get", "get", "put", "append", "append"))
     return f, random.choice({"get": TEXTS, "put": ("", "x"), "append": ("x", "y")}[f])
 
 
-def _mutex(random: Random) -> Drawn:
+def _draw_mutex(random: Random) -> DrawnOperation:
     return random.choice(("acquire", "release")), None
 
 
-def _owned(random: Random) -> Drawn:
+def _draw_owned_mutex(random: Random) -> DrawnOperation:
     return random.choice(("acquire", "release")), (random.choice(("a", "b", None)), random.choice((None, 1, 2)))
 
 
-def _queue(random: Random) -> Drawn:
+def _draw_queue(random: Random) -> DrawnOperation:
     f = random.choice(("enqueue", "dequeue"))
     return f, random.choice((1, 2)) if f == "enqueue" else random.choice((None, 1, 2))
 
 
-def _set(random: Random) -> Drawn:
+def _draw_set(random: Random) -> DrawnOperation:
     f = random.choice(("add", "add", "remove", "read", "read"))
     return f, random.choice(LISTS) if f == "read" else random.choice((1, 2))
 
 
-def _log(random: Random) -> Drawn:
+def _draw_log(random: Random) -> DrawnOperation:
     f = random.choice(("append", "read"))
     return f, random.choice(LISTS) if f == "read" else random.choice((1, 2))
 
 
-def _txn(random: Random) -> Drawn:
+def _draw_txn(random: Random) -> DrawnOperation:
     parts = (("r", "a", 1), ("r", "b", None), ("w", "a", 1), ("w", "b", 2))
     length = random.choice((1, 2))
     return "txn", tuple(random.choice(parts) for _ in range(length))
 
 
 GENERATORS = {
-    "register": (Register(), _register),
-    "unique-register": (Register(), _unique),
-    "kv": (KeyValue(""), _store),
-    "mutex": (Mutex(), _mutex),
-    "owner-aware-mutex": (OwnerAwareMutex(), _owned),
-    "reentrant-mutex": (ReentrantMutex(), _owned),
-    "queue": (Queue(), _queue),
-    "set": (Set(), _set),
-    "log": (Log(), _log),
-    "multi-register": (MultiRegister(), _txn),
+    "register": (Register(), _draw_register),
+    "unique-register": (Register(), _draw_unique_register),
+    "kv": (KeyValue(""), _draw_store),
+    "mutex": (Mutex(), _draw_mutex),
+    "owner-aware-mutex": (OwnerAwareMutex(), _draw_owned_mutex),
+    "reentrant-mutex": (ReentrantMutex(), _draw_owned_mutex),
+    "queue": (Queue(), _draw_queue),
+    "set": (Set(), _draw_set),
+    "log": (Log(), _draw_log),
+    "multi-register": (MultiRegister(), _draw_txn),
 }
 """By name, a model and a function that returns a random operation for it."""
 
 
-def history(name: str, random: Random, max_steps: int = 7) -> list[Step]:
+def random_steps(name: str, random: Random, max_steps: int = 7) -> list[Step]:
     """Return random overlapping operations. A quarter of the updates are indeterminate."""
     model, draw = GENERATORS[name]
     spans = _random_spans(random.randint(2, max_steps), random)
@@ -105,11 +109,11 @@ def history(name: str, random: Random, max_steps: int = 7) -> list[Step]:
     steps = []
     for number, (invoked, returned) in enumerate(spans):
         f, value = draw(random)
-        is_indeterminate = f not in model.reads and random.random() < 0.25
-        if is_indeterminate and f in model.answers:
+        is_indeterminate = f not in model.reads and random.random() < INDETERMINATE_SHARE
+        if is_indeterminate and f in model.result_operations:
             value = model.without_answer(value)
         steps.append(Step(number, f, value, invoked, None if is_indeterminate else returned))
-    return sorted(steps, key=lambda step: step.invoked)
+    return sorted(steps, key=lambda step: step.invocation_row)
 
 
 def model_of(name: str) -> Model:
@@ -135,19 +139,23 @@ def is_linearizable(steps: list[Step], model: Model) -> bool:
 
 
 def _has_valid_order(remaining: list[Step], model: Model, state: object) -> bool:
-    first_return = min((step.returned for step in remaining if step.returned is not None), default=None)
+    first_return = min((step.return_row for step in remaining if step.return_row is not None), default=None)
     if first_return is None:
         return True  # Only indeterminate operations remain, and they may be left out.
     for index, step in enumerate(remaining):
-        if step.invoked > first_return:
+        if step.invocation_row > first_return:
             break
-        after = model.apply(state, step.f, step.value)
-        if after is not IMPOSSIBLE and _has_valid_order(remaining[:index] + remaining[index + 1 :], model, after):
+        next_state = model.apply(state, step.f, step.value)
+        if next_state is not IMPOSSIBLE and _has_valid_order(
+            remaining[:index] + remaining[index + 1 :], model, next_state
+        ):
             return True
     return False
 
 
 def describe(steps: list[Step]) -> str:
     """Return a history as a failing test shows it."""
-    ends = ["" if step.returned is None else step.returned for step in steps]
-    return "; ".join(f"{step.invoked}-{end} {step.f} {step.value}" for end, step in zip(ends, steps, strict=True))
+    ends = ["" if step.return_row is None else step.return_row for step in steps]
+    return "; ".join(
+        f"{step.invocation_row}-{end} {step.f} {step.value}" for end, step in zip(ends, steps, strict=True)
+    )

@@ -1,21 +1,21 @@
-"""Replicas must converge.
+"""The check `convergence`: at the end, all replicas must return the same value, and a client must have written it.
 
-`Story`, in `stories.py`, builds the recordings.
+Siblings are concurrent values that one read returns together.
 """
 
 import pytest
 
-from tests.checkers.stories import END_MS, Story
+from tests.checkers.recording_builder import END_MS, RecordingBuilder
 
 
-def with_final_reads(**answers: list) -> Story:
+def with_final_reads(**answers: tuple[str, object]) -> RecordingBuilder:
     """Write 1 and 2 to key 0, then add each node's final read, given as (outcome, value)."""
-    story = Story()
-    for at, value in ((100, 1), (200, 2)):
-        story.call("write", at, at + 5, value=[0, value], result=[0, value])
+    run = RecordingBuilder()
+    for at_ms, value in ((100, 1), (200, 2)):
+        run.call("write", at_ms, at_ms + 5, value=[0, value], result=[0, value])
     for node, (outcome, value) in answers.items():
-        story.call("read", END_MS, END_MS + 5, outcome, node=node, value=[0, None], result=[0, value], final=True)
-    return story
+        run.call("read", END_MS, END_MS + 5, outcome, node=node, value=[0, None], result=[0, value], final=True)
+    return run
 
 
 @pytest.mark.parametrize(

@@ -4,47 +4,50 @@ An effect is a trace that a request leaves in an application, such as a row with
 and then either shipped or refunded. It may be paid and refunded at most once.
 
 In the final wait, the runner reads the effects and the amount of pending work again and again. The `ending` says
-why it stopped: see `Ending` in `chaosctl/history/effects.py`. Times in the tables are in seconds.
+why it stopped: see `WaitEnding` in `chaosctl/history/effects.py`. Times in the tables are in seconds.
 """
 
 import msgspec
 import pytest
 
 from chaosctl.history.effects import Contract, FinalReading, Reading
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 from chaosctl.metrics import measure_all
-from chaosctl.runner.application import FinalWait
+from chaosctl.runner.final_wait import FinalWait
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 SECOND = 10**9
 EFFECTS = ["paid", "shipped", "refunded"]
 SAGA = {"done": ["paid", "shipped"], "compensated": ["paid", "refunded"]}
 
 
-def recording(listed, ending="idle", pending=0, *, answers="", error=""):
+def order_recording(effect_ids, ending="idle", pending=0, *, answers="", error=""):
     """Clients sent a and b with success, and c without an answer.
 
-    `listed` has the IDs found for each effect, as "paid/shipped/refunded". Each character is one ID.
+    `effect_ids` has the IDs found for each effect, as "paid/shipped/refunded". Each character is one ID.
     So "ab/a/" says that a and b were paid, and a was shipped. If the application chooses the IDs, `answers` has
     those that it returned for a and b. `pending` is the length of its queue, or None if that is not measured.
     """
-    story = Story().call("order", 5, 6, "info:net-timeout", value="c")
+    run = RecordingBuilder().call("order", 5, 6, "info:net-timeout", value="c")
     for key, result in zip("ab", answers or "ab", strict=True):
-        story.call("order", 1, 2, value=key, result=result)
-    contract = Contract(EFFECTS, ["paid", "refunded"], SAGA, has_id_in_answer=bool(answers))
-    effects = {effect: list(ids) for effect, ids in zip(EFFECTS, listed.split("/"), strict=True)}
-    reading = Reading(effects, {} if pending is None else {"queue": pending}, error)
-    final = msgspec.to_builtins(FinalReading({"order": contract}, reading, ending, 20 * SECOND, 25 * SECOND))
-    result = story.recording()
-    result.events.append(
-        Event(time=25 * SECOND, node="runner", event="effects_read", role="runner", fields={"final": final})
+        run.call("order", 1, 2, value=key, result=result)
+
+    contract = Contract(EFFECTS, exactly_once=["paid", "refunded"], outcomes=SAGA, has_id_in_answer=bool(answers))
+    effects = {effect: list(ids) for effect, ids in zip(EFFECTS, effect_ids.split("/"), strict=True)}
+    reading = Reading(effects, pending={} if pending is None else {"queue": pending}, error=error)
+    final = FinalReading({"order": contract}, reading, ending, since_ns=20 * SECOND, until_ns=25 * SECOND)
+    fields = {"final": msgspec.to_builtins(final)}
+
+    recording = run.recording()
+    recording.events.append(
+        EventRow(time=final.until_ns, node="runner", event="effects_read", role="runner", fields=fields)
     )
-    return result
+    return recording
 
 
 @pytest.mark.parametrize(
-    ("listed", "answers", "valid"),
+    ("effect_ids", "answers", "verdict"),
     [
         pytest.param("ab/ab/", "", "pass", id="unacknowledged and absent"),
         pytest.param("abc/ac/b", "", "pass", id="done or compensated"),
@@ -61,12 +64,12 @@ def recording(listed, ending="idle", pending=0, *, answers="", error=""):
         pytest.param("1/1/", "11", "fail", id="one ID for two operations"),
     ],
 )
-def test_each_id_needs_one_outcome(listed, answers, valid):
-    assert judge_check("effects", recording(listed, answers=answers)).valid == valid
+def test_each_id_needs_one_outcome(effect_ids, answers, verdict):
+    assert judge_check("effects", order_recording(effect_ids, answers=answers)).valid == verdict
 
 
 @pytest.mark.parametrize(
-    ("listed", "ending", "pending", "valid"),
+    ("effect_ids", "ending", "pending", "verdict"),
     [
         ("ab/a/", "timeout", 1, "unknown"),
         ("ab/a/", "timeout", None, "unknown"),
@@ -76,22 +79,23 @@ def test_each_id_needs_one_outcome(listed, answers, valid):
         ("aab/ab/", "timeout", 1, "fail"),
     ],
 )
-def test_late_is_not_lost(listed, ending, pending, valid):
-    result = judge_check("effects", recording(listed, ending, pending))
-    assert result.valid == valid
+def test_late_is_not_lost(effect_ids, ending, pending, verdict):
+    result = judge_check("effects", order_recording(effect_ids, ending, pending))
+    assert result.valid == verdict
     assert "does not fit" not in result.why
 
 
 def test_a_failed_query_proves_nothing():
-    assert judge_check("effects", recording("//", "deadline", error="db is down")).valid == "unknown"
+    assert judge_check("effects", order_recording("//", "deadline", error="db is down")).valid == "unknown"
 
 
 def test_lost_writes_excludes_late_and_unacknowledged_effects():
-    def lost(ending):
-        values = measure_all(recording("abc/a/", ending)).values_of("lost-writes")
+    def lost_writes(ending):
+        values = measure_all(order_recording("abc/a/", ending)).values_of("lost-writes")
         return [value.value for value in values if value.phase == "all"]
 
-    assert (lost("idle"), lost("timeout")) == ([1], [])
+    assert lost_writes("idle") == [1]  # b. c was never acknowledged.
+    assert lost_writes("timeout") == []  # b may still be shipped.
 
 
 @pytest.mark.parametrize(
@@ -111,7 +115,7 @@ def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplet
     wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=deadline * SECOND)
     for now in range(200):
         reading = Reading(pending={"queue": pending(now)} if pending else {})
-        ending = wait.ending(reading, incomplete, now * SECOND)
+        ending = wait.add_reading(reading, incomplete, now * SECOND)
         if ending:
             break
     assert (now, ending) == expected
@@ -122,5 +126,7 @@ def test_the_final_wait_makes_up_for_a_busy_machine_before_it_calls_an_effect_lo
     """A stall costs three times its length."""
     wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=0)
     idle = Reading(pending={"queue": 0})
-    end = next(now for now in range(200) if wait.ending(idle, incomplete, now * SECOND, [(SECOND, stall * SECOND)]))
+    end = next(
+        now for now in range(200) if wait.add_reading(idle, incomplete, now * SECOND, [(SECOND, stall * SECOND)])
+    )
     assert (end, wait.overtime_ns) == (5 + overtime, overtime * SECOND)

@@ -1,12 +1,13 @@
 """Checks of elections and leaders.
 
-`stories.py` explains `Story` and the notation of events. In short: `n1/1` is n1 after a restart, `!n1` is the
-runner's report about n1, and `@100` is a time in ms. A run has three nodes, so two are a quorum.
+Each event is written as `node event field=value`. `@100` sets its time in ms, `@end-10` is 10 ms before the run ends,
+`@grace` is 2 s before it ends, `n1/1` is n1 after a restart, and `!` marks an event that the runner recorded. A run
+has three nodes, so two are a quorum.
 """
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 
 @pytest.mark.parametrize(
@@ -20,11 +21,11 @@ from tests.checkers.stories import Story
     ],
 )
 def test_one_leader_per_term(events, verdict):
-    assert Story(events).check("election-safety").valid == verdict
+    assert RecordingBuilder(events).check("election-safety").valid == verdict
 
 
 def test_evidence_shows_both_leaders():
-    result = Story("@5 n1 became_leader term=7; @9 n2 became_leader term=7").check("election-safety")
+    result = RecordingBuilder("@5 n1 became_leader term=7; @9 n2 became_leader term=7").check("election-safety")
     assert result.why == "n1 and n2 both became leader of term 7."
     assert [item.text for item in result.evidence] == [
         "n1 became leader of term 7 at 0.005 s",
@@ -44,7 +45,7 @@ def test_evidence_shows_both_leaders():
     ],
 )
 def test_one_vote_per_term(events, verdict):
-    assert Story(events).check("one-vote-a-term").valid == verdict
+    assert RecordingBuilder(events).check("one-vote-a-term").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -62,14 +63,17 @@ def test_one_vote_per_term(events, verdict):
     ],
 )
 def test_terms_grow_across_restarts(events, verdict):
-    assert Story(events).check("terms-grow").valid == verdict
+    assert RecordingBuilder(events).check("terms-grow").valid == verdict
 
 
 def test_resent_vote_is_no_decrease():
-    story = Story("n1 voted term=1 candidate=n1; n1/1 voted term=2 candidate=n2").again(0)
-    assert story.check("terms-grow").valid == "pass"
-    late = Story("n1/1 voted term=2 candidate=n2; n1 voted term=1 candidate=n1")  # First read after the restart.
-    assert late.check("terms-grow").valid == "pass"
+    run = RecordingBuilder("n1 voted term=1 candidate=n1; n1/1 voted term=2 candidate=n2").resend_event(0)
+    assert run.check("terms-grow").valid == "pass"
+
+
+def test_vote_that_arrives_after_a_restart_is_no_decrease():
+    run = RecordingBuilder("n1/1 voted term=2 candidate=n2; n1 voted term=1 candidate=n1")
+    assert run.check("terms-grow").valid == "pass"
 
 
 @pytest.mark.parametrize(
@@ -90,23 +94,26 @@ def test_resent_vote_is_no_decrease():
     ],
 )
 def test_leader_needs_a_quorum(events, verdict):
-    assert Story(events).check("quorum-backed").valid == verdict
+    assert RecordingBuilder(events).check("quorum-backed").valid == verdict
 
 
 def test_repeated_vote_counts_once():
-    story = Story("n1 voted term=1 candidate=n1; n1/1 voted term=1 candidate=n1; n1 became_leader term=1")
-    assert story.again(0).check("quorum-backed").valid == "fail"
+    run = RecordingBuilder("n1 voted term=1 candidate=n1; n1/1 voted term=1 candidate=n1; n1 became_leader term=1")
+    assert run.resend_event(0).check("quorum-backed").valid == "fail"
 
 
 def test_votes_of_non_members_do_not_count():
     events = "n1 voted term=1 candidate=n1; n4 voted term=1 candidate=n1; n1 became_leader term=1"
-    story = Story(events, nodes=4, quorum=2, placement={"voter": ("n1", "n2", "n3")})
-    assert story.check("quorum-backed").valid == "fail"
+    run = RecordingBuilder(events, nodes=4, quorum=2, placement={"voter": ("n1", "n2", "n3")})
+    assert run.check("quorum-backed").valid == "fail"
 
 
-def test_unknown_without_quorum_or_complete_votes():
-    assert Story("n1 became_leader term=1", quorum=None).check("quorum-backed").valid == "unknown"
-    incomplete = Story("n1 became_leader term=1")
+def test_votes_are_not_counted_without_a_quorum_size():
+    assert RecordingBuilder("n1 became_leader term=1", quorum=None).check("quorum-backed").valid == "unknown"
+
+
+def test_votes_are_not_counted_in_an_incomplete_recording():
+    incomplete = RecordingBuilder("n1 became_leader term=1")
     incomplete.complete = False
     assert incomplete.check("quorum-backed").valid == "unknown"
 
@@ -123,12 +130,12 @@ def test_unknown_without_quorum_or_complete_votes():
     ],
 )
 def test_clients_never_see_an_old_leader(answers, verdict):
-    assert _leader_queries(answers).check("one-effective-leader").valid == verdict
+    assert _parse_leader_queries(answers).check("one-effective-leader").valid == verdict
 
 
 def test_refusals_are_not_answers():
-    story = Story().call("who-leads", 0, 10, "fail:temporarily-unavailable").call("who-leads", 20, None)
-    assert story.check("one-effective-leader").valid == "unknown"
+    run = RecordingBuilder().call("who-leads", 0, 10, "fail:temporarily-unavailable").call("who-leads", 20, None)
+    assert run.check("one-effective-leader").valid == "unknown"
 
 
 LEADER_EVENTS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
@@ -152,91 +159,80 @@ LEADER_EVENTS = {"leader_event": "became_leader", "stepped_down_event": "stepped
     ],
 )
 def test_one_leader_at_the_end(events, verdict):
-    assert Story(events, **LEADER_EVENTS).check("leader-in-the-end").valid == verdict
+    assert RecordingBuilder(events, **LEADER_EVENTS).check("leader-in-the-end").valid == verdict
 
 
 def test_unknown_without_leader_event():
-    assert Story("n1 became_leader term=1").check("leader-in-the-end").valid == "unknown"
+    assert RecordingBuilder("n1 became_leader term=1").check("leader-in-the-end").valid == "unknown"
 
 
-def _leader_queries(answers: str) -> Story:
+def _parse_leader_queries(answers: str) -> RecordingBuilder:
     """Parse `0-10 n1/1`: asked at 0 ms, answered at 10 ms that n1 leads term 1."""
-    story = Story()
+    run = RecordingBuilder()
     for answer in answers.split(", "):
         span, leading = answer.split()
         begin, end = span.split("-")
         leader, term = leading.split("/")
-        story.call("who-leads", float(begin), float(end), result={"leader": leader, "term": int(term)})
-    return story
+        run.call("who-leads", float(begin), float(end), result={"leader": leader, "term": int(term)})
+    return run
+
+
+ALL_FOLLOW_N3 = "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3"
 
 
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        ("n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3", "pass"),
+        (ALL_FOLLOW_N3, "pass"),
         ("n1 leader_seen term=2 leader=n3; n3 became_leader term=2; n2 leader_seen term=2 leader=n3", "pass"),
         ("n3 became_leader term=2; n1 leader_seen term=2 leader=n3", "fail"),  # n2 knows no leader.
         ("n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=1 leader=n1", "fail"),
-        (  # The agreed leader has stepped down.
-            "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3; "
-            "@5000 n3 stepped_down term=2",
-            "fail",
-        ),
-        (  # n1 knows no leader after its restart.
-            "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3; "
-            "@5000 !n1 killed incarnation=0; !n1 started; !n1 ready",
-            "fail",
-        ),
-        (  # Only running nodes have to agree.
-            "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3; "
-            "@5000 !n1 killed incarnation=0",
-            "pass",
-        ),
-        (  # The agreed leader is down.
-            "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3; "
-            "@5000 !n3 killed incarnation=0",
-            "unknown",
-        ),
+        (f"{ALL_FOLLOW_N3}; @5000 n3 stepped_down term=2", "fail"),  # The agreed leader has stepped down.
+        (f"{ALL_FOLLOW_N3}; @5000 !n1 killed incarnation=0; !n1 started; !n1 ready", "fail"),  # n1 forgot it.
+        (f"{ALL_FOLLOW_N3}; @5000 !n1 killed incarnation=0", "pass"),  # Only running nodes have to agree.
+        (f"{ALL_FOLLOW_N3}; @5000 !n3 killed incarnation=0", "unknown"),  # The agreed leader is down.
         ("n3 became_leader term=2", "unknown"),
     ],
 )
 def test_members_agree_on_a_running_leader(events, verdict):
-    assert Story(events, **LEADER_EVENTS).check("leader-agreed").valid == verdict
+    assert RecordingBuilder(events, **LEADER_EVENTS).check("leader-agreed").valid == verdict
 
 
 @pytest.mark.parametrize(
-    ("query", "groups", "options", "verdict"),
+    ("query", "groups", "verdict"),
     [
-        ((1100, 1150, "n1"), [["n1"], ["n2", "n3"]], {}, "fail"),
-        ((1100, 1150, "n2"), [["n1"], ["n2", "n3"]], {}, "unknown"),  # The minority got no request.
-        ((990, 1150, "n1"), [["n1"], ["n2", "n3"]], {}, "unknown"),  # Sent before the partition.
-        ((1100, 2050, "n1"), [["n1"], ["n2", "n3"]], {}, "pass"),  # Answered after the partition healed.
-        ((1100, 1150, "n1"), [], {}, "unknown"),  # A bridge or a one-way cut has no sides.
-        ((1100, 1150, "n1"), [["n1"], ["n2"], ["n3"]], {}, "fail"),
+        ((1100, 1150, "n1"), [["n1"], ["n2", "n3"]], "fail"),
+        ((1100, 1150, "n2"), [["n1"], ["n2", "n3"]], "unknown"),  # The minority got no request.
+        ((990, 1150, "n1"), [["n1"], ["n2", "n3"]], "unknown"),  # Sent before the partition.
+        ((1100, 2050, "n1"), [["n1"], ["n2", "n3"]], "pass"),  # Answered after the partition healed.
+        ((1100, 1150, "n1"), [], "unknown"),  # A bridge or a one-way cut has no sides.
+        ((1100, 1150, "n1"), [["n1"], ["n2"], ["n3"]], "fail"),
     ],
 )
-def test_minority_does_not_serve(query, groups, options, verdict):
+def test_minority_does_not_serve(query, groups, verdict):
     """A query is (start in ms, end in ms, node). The partition lasts from 1000 to 2000 ms."""
-    begin, end, node = query
-    story = Story(nodes=3, options=options).fault(1000, 2000, groups=groups).call("who-leads", begin, end, node=node)
-    assert story.check("minority-silent").valid == verdict
+    start_ms, end_ms, node = query
+    run = RecordingBuilder().fault(1000, 2000, groups=groups)
+    run.call("who-leads", start_ms, end_ms, node=node)
+    assert run.check("minority-silent").valid == verdict
 
 
 @pytest.mark.parametrize(("node", "verdict"), [("n1", "pass"), ("n3", "fail")])
 def test_tie_breaker_decides_between_halves(node, verdict):
-    story = Story(nodes=4, options={"tie_breaker": "n2"}).fault(1000, 2000, groups=[["n1", "n2"], ["n3", "n4"]])
-    story.call("who-leads", 1100, 1150, node=node).call("who-leads", 1200, 1250, "fail:abort", node="n3")
-    assert story.check("minority-silent").valid == verdict
+    run = RecordingBuilder(nodes=4, options={"tie_breaker": "n2"})
+    run.fault(1000, 2000, groups=[["n1", "n2"], ["n3", "n4"]])
+    run.call("who-leads", 1100, 1150, node=node).call("who-leads", 1200, 1250, "fail:abort", node="n3")
+    assert run.check("minority-silent").valid == verdict
 
 
 def test_followers_reveal_a_second_leader():
-    story = Story("n1 became_leader term=1; n2 leader_seen term=1 leader=n3")
-    assert story.check("election-safety").valid == "fail"
+    run = RecordingBuilder("n1 became_leader term=1; n2 leader_seen term=1 leader=n3")
+    assert run.check("election-safety").valid == "fail"
 
 
 def test_grants_grow_across_restarts():
-    story = Story("n1 granted term=9 candidate=n2; n1/1 granted term=5 candidate=n3")
-    assert story.check("terms-grow").valid == "fail"
+    run = RecordingBuilder("n1 granted term=9 candidate=n2; n1/1 granted term=5 candidate=n3")
+    assert run.check("terms-grow").valid == "fail"
 
 
 @pytest.mark.parametrize(
@@ -244,10 +240,10 @@ def test_grants_grow_across_restarts():
     [("n1", [], "pass"), ("n2", ["n1"], "pass"), ("n1", ["n1"], "fail"), ("n1", ["n1", "n2"], "pass")],
 )
 def test_leader_has_committed_entries(leader, behind, verdict):
-    story = Story(f"{leader} became_leader term=1", nodes=3, options={"behind": behind})
-    assert story.check("leader-completeness").valid == verdict
+    run = RecordingBuilder(f"{leader} became_leader term=1", nodes=3, options={"behind": behind})
+    assert run.check("leader-completeness").valid == verdict
 
 
 def test_each_role_has_its_own_terms():
-    story = Story("n1 granted term=9 candidate=n2; n1 became_leader term=5")
-    assert story.check("terms-grow").valid == "pass"
+    run = RecordingBuilder("n1 granted term=9 candidate=n2; n1 became_leader term=5")
+    assert run.check("terms-grow").valid == "pass"

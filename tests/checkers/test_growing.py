@@ -1,16 +1,16 @@
 """The checks for unique IDs, grow-only sets and counters.
 
-`parse` explains the notation of operations. `Story`, in `stories.py`, builds the recordings.
+`parse_operations` explains the notation of operations.
 """
 
 from ast import literal_eval
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 
-def parse(text, **story_options):
+def parse_operations(text, **builder_options):
     """Parse operations on two nodes, separated by semicolons. One starts every 100 ms and takes 5 ms.
 
     add 1              an acknowledged add
@@ -19,22 +19,22 @@ def parse(text, **story_options):
     final n1 [1, 3]    the final read of n1
     final n1 -         a final read without an answer
     """
-    story = Story(nodes=2, **story_options)
+    run = RecordingBuilder(nodes=2, **builder_options)
     for number, clause in enumerate(text.split(";")):
         begin_ms = 100 * number
         end_ms = begin_ms + 5
         match clause.split():
             case ["add", value]:
-                story.call("add", begin_ms, end_ms, value=int(value), result=int(value))
+                run.call("add", begin_ms, end_ms, value=int(value), result=int(value))
             case ["add", value, outcome]:
-                story.call("add", begin_ms, end_ms, outcome, value=int(value), result=int(value))
+                run.call("add", begin_ms, end_ms, outcome, value=int(value), result=int(value))
             case ["final", node, "-"]:
-                story.call("read", begin_ms, end_ms, "info:net-timeout", node=node, final=True)
+                run.call("read", begin_ms, end_ms, "info:net-timeout", node=node, final=True)
             case ["final", node, *answer]:
-                story.call("read", begin_ms, end_ms, node=node, result=literal_eval("".join(answer)), final=True)
+                run.call("read", begin_ms, end_ms, node=node, result=literal_eval("".join(answer)), final=True)
             case [node, *answer]:
-                story.call("read", begin_ms, end_ms, node=node, result=literal_eval("".join(answer)))
-    return story
+                run.call("read", begin_ms, end_ms, node=node, result=literal_eval("".join(answer)))
+    return run
 
 
 @pytest.mark.parametrize(
@@ -42,10 +42,10 @@ def parse(text, **story_options):
     [([1, 2, "1"], "pass"), ([1, 2, 1], "fail"), ([[1, "n1"], [1, "n2"]], "pass"), ([{"a": 1}, {"a": 1}], "fail")],
 )
 def test_ids_are_compared_as_json(ids, expected):
-    story = Story()
-    for number, given in enumerate(ids):
-        story.call("generate", number, number + 1, result=given)
-    assert story.check("unique-ids").valid == expected
+    run = RecordingBuilder()
+    for number, generated_id in enumerate(ids):
+        run.call("generate", number, number + 1, result=generated_id)
+    assert run.check("unique-ids").valid == expected
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_ids_are_compared_as_json(ids, expected):
     ],
 )
 def test_lost_duplicate_and_unknown_elements_fail(text, expected):
-    assert parse(text).check("set-full").valid == expected
+    assert parse_operations(text).check("set-full").valid == expected
 
 
 @pytest.mark.parametrize(
@@ -92,19 +92,19 @@ def test_lost_duplicate_and_unknown_elements_fail(text, expected):
     ],
 )
 def test_evidence_and_reason_name_the_same_element(text, why, evidence):
-    result = parse(text).check("set-full")
+    result = parse_operations(text).check("set-full")
     assert result.why == why
     assert [item.text.partition(" at ")[0] for item in result.evidence] == evidence
 
 
 def test_staleness_is_measured():
-    result = parse("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").check("set-full")
+    result = parse_operations("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").check("set-full")
     assert (result.valid, result.counts["stale"], result.counts["stable_ms_max"]) == ("pass", 1, 195)
 
 
 def test_elements_on_a_crashed_node_are_not_lost():
-    story = parse("add 1; final n1 []; final n2 -", events="@500 !n2 killed")
-    assert story.check("set-full").valid == "unknown"
+    run = parse_operations("add 1; final n1 []; final n2 -", events="@500 !n2 killed")
+    assert run.check("set-full").valid == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -123,13 +123,13 @@ def test_elements_on_a_crashed_node_are_not_lost():
     ],
 )
 def test_every_counter_read_is_checked(text, expected):
-    assert parse(text).check("counter-sums").valid == expected
+    assert parse_operations(text).check("counter-sums").valid == expected
 
 
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     unanswered = "; ".join(f"add {1 << number} info:net-timeout" for number in range(20))
-    story = parse(f"add 1; {unanswered}; final n1 7; final n2 7")
-    result = story.check("counter-sums")
+    run = parse_operations(f"add 1; {unanswered}; final n1 7; final n2 7")
+    result = run.check("counter-sums")
     assert result.valid == "unknown"
     assert "too many to compare" in result.why
 
@@ -138,6 +138,6 @@ def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     ("check", "reads"), [("set-full", "final n1 [1]; final n2 []"), ("counter-sums", "final n1 1; final n2 0")]
 )
 def test_an_add_that_is_missing_at_the_end_is_overdue(check, reads):
-    result = parse(f"add 1; {reads}").check(check)
+    result = parse_operations(f"add 1; {reads}").check(check)
     assert result.valid == "fail"
     assert result.overdue is not None

@@ -19,10 +19,10 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult
-from tests.checkers.planted import PLANTED
-from tests.checkers.txn_stores import Committed, Serial, Snapshot, history, parse_history
+from tests.checkers.planted import PLANTED_ANOMALIES
+from tests.checkers.txn_stores import ReadCommittedStore, SerialStore, SnapshotStore, parse_history, random_history
 
-# The levels that the stores `Committed` and `Snapshot` provide.
+# The levels that the stores `ReadCommittedStore` and `SnapshotStore` provide.
 READ_COMMITTED = ["read-uncommitted", "read-committed", "strong-session-read-uncommitted"]
 SNAPSHOT = [
     *READ_COMMITTED,
@@ -33,11 +33,11 @@ SNAPSHOT = [
 ]
 
 
-def check_level(story: str, level: str) -> CheckResult:
-    return judge_check(level, parse_history(story))
+def check_level(text: str, level: str) -> CheckResult:
+    return judge_check(level, parse_history(text))
 
 
-WEAKER = {
+WEAKER_LEVELS = {
     "read-committed": ("read-uncommitted",),
     "repeatable-read": ("read-committed",),
     "snapshot-isolation": ("read-committed",),
@@ -52,13 +52,13 @@ WEAKER = {
 """For each level, the next weaker ones that it implies."""
 
 
-@pytest.mark.parametrize(("anomaly", "weakest", "story"), PLANTED)
-def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: str, story: str) -> None:
-    result = check_level(story, weakest)
+@pytest.mark.parametrize(("anomaly", "weakest", "text"), PLANTED_ANOMALIES)
+def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: str, text: str) -> None:
+    result = check_level(text, weakest)
     assert (result.valid, anomaly in result.counts) == ("fail", True), result
     assert anomaly in result.why
-    assert check_level(story, "strict-serializable").valid == "fail"
-    weaker = {
+    assert check_level(text, "strict-serializable").valid == "fail"
+    allowing_level = {
         "read-committed": "read-uncommitted",
         "snapshot-isolation": "read-committed",
         "serializable": "snapshot-isolation",
@@ -67,8 +67,8 @@ def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: s
         "strong-session-serializable": "serializable",
         "strict-serializable": "strong-session-serializable",
     }
-    if weakest in weaker:
-        assert check_level(story, weaker[weakest]).valid != "fail"
+    if weakest in allowing_level:
+        assert check_level(text, allowing_level[weakest]).valid != "fail"
 
 
 def test_every_anomaly_has_a_planted_history() -> None:
@@ -77,45 +77,45 @@ def test_every_anomaly_has_a_planted_history() -> None:
     variants = {cycle + suffix for cycle in cycles for suffix in SUFFIXES.values()}
     anomalies = set(MEANINGS) | variants
 
-    in_lists = {anomaly for anomaly, _weakest, story in PLANTED if "=" not in story}
-    in_registers = {anomaly for anomaly, _weakest, story in PLANTED if "=" in story}
+    in_lists = {anomaly for anomaly, _weakest, text in PLANTED_ANOMALIES if "=" not in text}
+    in_registers = {anomaly for anomaly, _weakest, text in PLANTED_ANOMALIES if "=" in text}
     assert in_lists == anomalies
     assert in_registers == anomalies - {"dirty-update", "incompatible-order", "duplicate-elements"}
 
 
-@pytest.mark.parametrize(("anomaly", "weakest", "story"), PLANTED)
-def test_stronger_levels_fail_too(anomaly: str, weakest: str, story: str) -> None:
-    failed = {level for level in LEVELS if check_level(story, level).valid == "fail"}
+@pytest.mark.parametrize(("anomaly", "weakest", "text"), PLANTED_ANOMALIES)
+def test_stronger_levels_fail_too(anomaly: str, weakest: str, text: str) -> None:
+    failed = {level for level in LEVELS if check_level(text, level).valid == "fail"}
     assert weakest in failed, anomaly
-    assert all(level in failed for level in LEVELS if failed.intersection(WEAKER.get(level, ())))
+    assert all(level in failed for level in LEVELS if failed.intersection(WEAKER_LEVELS.get(level, ())))
 
 
 @pytest.mark.parametrize("anomaly", ["G2-item", "G-single", "lost-update"])
 def test_repeatable_read_forbids_item_anomalies(anomaly: str) -> None:
-    stories = {
+    texts = {
         "G2-item": "0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]",
         "G-single": "0: +x1 +y1 | 1: x[1] y[]; 2: x[1] y[1]",
         "lost-update": "0: x[] +x1 | 1: x[] +x2",
     }
-    assert check_level(stories[anomaly], "repeatable-read").valid == "fail"
+    assert check_level(texts[anomaly], "repeatable-read").valid == "fail"
 
 
-@pytest.mark.parametrize("story", ["0 info: +x1; 1: x[1]", "0 info: +x1; 1: x[]", "0 info: x:=1; 1: x=1"])
-def test_a_transaction_without_an_answer_may_have_happened_or_not(story: str) -> None:
-    assert check_level(f"{story}; 2: +z1; 3: z[1]" if "[" in story else story, "strict-serializable").valid == "pass"
+@pytest.mark.parametrize("text", ["0 info: +x1; 1: x[1]", "0 info: +x1; 1: x[]", "0 info: x:=1; 1: x=1"])
+def test_a_transaction_without_an_answer_may_have_happened_or_not(text: str) -> None:
+    assert check_level(f"{text}; 2: +z1; 3: z[1]" if "[" in text else text, "strict-serializable").valid == "pass"
 
 
 def test_saturation_finds_a_derived_cycle():
-    story = "0: x:=1 y:=1 | 1: x:=2 y:=2 | 2: x=1 z:=1 | 3: z=1 y=2 | 4: x=2 w:=1 | 5: w=1 y=1"
-    result = check_level(story, "serializable")
+    text = "0: x:=1 y:=1 | 1: x:=2 y:=2 | 2: x=1 z:=1 | 3: z=1 y=2 | 4: x=2 w:=1 | 5: w=1 y=1"
+    result = check_level(text, "serializable")
     assert result.valid == "fail"
-    assert any("before operation" in each.text or "after that was written" in each.text for each in result.evidence)
+    assert any("before operation" in item.text or "after that was written" in item.text for item in result.evidence)
 
 
 def test_a_long_fork_of_registers_is_no_snapshot_isolation() -> None:
-    story = "0: x:=1 y:=1 | 1: x:=2 | 2: y:=2 | 3: x=2 y=1 | 4: x=1 y=2"
-    assert check_level(story, "snapshot-isolation").counts == {"G-nonadjacent": 1}
-    assert check_level(story, "read-committed").valid == "pass"
+    text = "0: x:=1 y:=1 | 1: x:=2 | 2: y:=2 | 3: x=2 y=1 | 4: x=1 y=2"
+    assert check_level(text, "snapshot-isolation").counts == {"G-nonadjacent": 1}
+    assert check_level(text, "read-committed").valid == "pass"
 
 
 def test_an_observed_indeterminate_transaction_is_committed() -> None:
@@ -123,70 +123,70 @@ def test_an_observed_indeterminate_transaction_is_committed() -> None:
 
 
 @pytest.mark.parametrize(
-    "story", ["0: +x1; 1: +y1", "0: x[]; 1: y[] +z1", "0: x:=1; 1: x:=2", "0: x:=1; 1: y=null y:=1", "0 fail: +x1"]
+    "text", ["0: +x1; 1: +y1", "0: x[]; 1: y[] +z1", "0: x:=1; 1: x:=2", "0: x:=1; 1: y=null y:=1", "0 fail: +x1"]
 )
-def test_independent_transactions_are_unknown(story: str) -> None:
-    assert check_level(story, "strict-serializable").valid == "unknown"
+def test_independent_transactions_are_unknown(text: str) -> None:
+    assert check_level(text, "strict-serializable").valid == "unknown"
 
 
-@pytest.mark.parametrize("story", ["0: +x1; 1: +x1", "0: x:=1; 1: x:=1", "0: +x1 y:=1", "0: x=1; 1: +x2"])
-def test_an_invalid_history_is_unknown(story: str) -> None:
-    assert check_level(story, "serializable").valid == "unknown"
+@pytest.mark.parametrize("text", ["0: +x1; 1: +x1", "0: x:=1; 1: x:=1", "0: +x1 y:=1", "0: x=1; 1: +x2"])
+def test_an_invalid_history_is_unknown(text: str) -> None:
+    assert check_level(text, "serializable").valid == "unknown"
 
 
-@pytest.mark.parametrize("kind", ["list-append", "rw-register"])
+@pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("seed", range(6))
-def test_a_serial_store_has_no_anomaly(kind: str, seed: int) -> None:
-    recording = history(Serial(), kind, Random(seed), count=300, unanswered=0.1)
+def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
+    recording = random_history(SerialStore(), workload, Random(seed), count=300, unanswered=0.1)
     for level in LEVELS:
         assert judge_check(level, recording).valid == "pass"
 
 
-@pytest.mark.parametrize("kind", ["list-append", "rw-register"])
-@pytest.mark.parametrize(("store", "levels"), [(Snapshot, SNAPSHOT), (Committed, READ_COMMITTED)])
+@pytest.mark.parametrize("workload", ["list-append", "rw-register"])
+@pytest.mark.parametrize(("store", "levels"), [(SnapshotStore, SNAPSHOT), (ReadCommittedStore, READ_COMMITTED)])
 @pytest.mark.parametrize("seed", range(6))
 def test_a_weak_store_passes_its_levels_and_fails_serializable(
-    kind: str, store: type[Serial], levels: list[str], seed: int
+    workload: str, store: type[SerialStore], levels: list[str], seed: int
 ) -> None:
-    recording = history(store(), kind, Random(seed), count=400, unanswered=0.05, keys=3)
+    recording = random_history(store(), workload, Random(seed), count=400, unanswered=0.05, keys=3)
     for level in levels:
         result = judge_check(level, recording)
         assert result.valid == "pass", result
-    if kind == "list-append" or store is Committed:
+    if workload == "list-append" or store is ReadCommittedStore:
         assert judge_check("serializable", recording).valid == "fail"
 
 
 def test_the_example_of_elles_paper_is_read_skew() -> None:
-    story = "0: +x1 +x3 +x4 +y2 +y3 +y4 +y5 +z1 +z2; 1: +y8 x[1,3,4]; 2: +z4 y[2,3,4,5,8] z[1,2,4] x[1,3,4]"
-    result = check_level(f"{story}; 3: +w10 x[1,3,4] y[2,3,4,5] +z3", "serializable")
+    text = "0: +x1 +x3 +x4 +y2 +y3 +y4 +y5 +z1 +z2; 1: +y8 x[1,3,4]; 2: +z4 y[2,3,4,5,8] z[1,2,4] x[1,3,4]"
+    result = check_level(f"{text}; 3: +w10 x[1,3,4] y[2,3,4,5] +z3", "serializable")
     assert result.counts == {"G-single": 1}
     assert result.cycle is not None
     assert sorted(step.kind for step in result.cycle.steps) == ["rw", "wr", "ww"]
 
 
 def test_snapshot_isolation_allows_adjacent_rw_edges() -> None:
-    story = "0: +x2 | 1: +y1 x[] | 2: z[] y[] +x5 | 3: +z2 x[2]"
-    assert check_level(story, "snapshot-isolation").valid == "pass"
-    assert check_level(story, "serializable").counts == {"G2-item": 1}
+    text = "0: +x2 | 1: +y1 x[] | 2: z[] y[] +x5 | 3: +z2 x[2]"
+    assert check_level(text, "snapshot-isolation").valid == "pass"
+    assert check_level(text, "serializable").counts == {"G2-item": 1}
 
 
 def test_the_shortest_cycle_is_reported() -> None:
     ring = "; ".join(f"0: +r{number}" for number in range(1, 9))
-    story = f"{ring}; 1: +a1; 2: r[1,2,3,4,5,6,7,8] a[]; 3: a[1]"
-    cycle = check_level(story, "strict-serializable").cycle
+    text = f"{ring}; 1: +a1; 2: r[1,2,3,4,5,6,7,8] a[]; 3: a[1]"
+    cycle = check_level(text, "strict-serializable").cycle
     assert cycle is not None
     assert len(cycle.steps) == 2
 
 
-@pytest.mark.parametrize("kind", ["list-append", "rw-register"])
+@pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize("is_strict", [False, True])
-def test_serializability_agrees_with_brute_force(kind: str, is_strict: bool) -> None:
+def test_serializability_agrees_with_brute_force(workload: str, is_strict: bool) -> None:
     level = "strict-serializable" if is_strict else "serializable"
-    random = Random(f"{kind} {is_strict}")
-    seen = Counter[str]()
+    random = Random(f"{workload} {is_strict}")
+    verdict_counts = Counter[str]()
     for number in range(400):
-        store = (Serial, Snapshot, Committed)[number % 3]()
-        recording = history(store, kind, random, count=5, clients=3, unanswered=0.1, keys=2)
+        store = (SerialStore, SnapshotStore, ReadCommittedStore)[number % 3]()
+        recording = random_history(store, workload, random, count=5, clients=3, unanswered=0.1, keys=2)
         _maybe_make_a_read_stale(recording, random)
         verdict = judge_check(level, recording).valid
         is_serializable = _is_serializable(recording, is_strict=is_strict)
@@ -194,30 +194,33 @@ def test_serializability_agrees_with_brute_force(kind: str, is_strict: bool) -> 
             assert not is_serializable, recording.operations
         elif verdict == "pass":
             assert is_serializable, recording.operations
-        seen[verdict] += 1
-    assert min(seen["pass"], seen["fail"]) > 40
+        verdict_counts[verdict] += 1
+    assert min(verdict_counts["pass"], verdict_counts["fail"]) > 40
 
 
-@pytest.mark.parametrize("kind", ["list-append", "rw-register"])
-@pytest.mark.parametrize("level", [each for each in SNAPSHOT if "snapshot" in each])
-def test_snapshot_isolation_agrees_with_brute_force(kind: str, level: str) -> None:
-    random = Random(f"{kind} {level}")
-    seen = Counter[str]()
+@pytest.mark.parametrize("workload", ["list-append", "rw-register"])
+@pytest.mark.parametrize("level", [level for level in SNAPSHOT if "snapshot" in level])
+def test_snapshot_isolation_agrees_with_brute_force(workload: str, level: str) -> None:
+    random = Random(f"{workload} {level}")
+    verdict_counts = Counter[str]()
     missed = 0
     for number in range(150):
-        store = (Snapshot, Committed, Serial)[number % 3]()
-        recording = history(store, kind, random, count=5, clients=3, unanswered=0.1, keys=2)
+        store = (SnapshotStore, ReadCommittedStore, SerialStore)[number % 3]()
+        recording = random_history(store, workload, random, count=5, clients=3, unanswered=0.1, keys=2)
         _maybe_make_a_read_stale(recording, random)
         verdict = judge_check(level, recording).valid
         has_snapshots = _has_snapshots(recording, level)
         if verdict == "fail":
             assert not has_snapshots, recording.operations
         elif verdict == "pass" and not has_snapshots:
-            assert kind == "rw-register", recording.operations
+            assert workload == "rw-register", recording.operations
             missed += 1
-        seen[verdict] += 1
-    assert min(seen["pass"], seen["fail"]) > 15
+        verdict_counts[verdict] += 1
+    assert min(verdict_counts["pass"], verdict_counts["fail"]) > 15
     assert missed <= 1, "registers reveal less of the version order, but that should rarely hide an anomaly"
+
+
+# The brute force: try every order of the commits.
 
 
 def _maybe_make_a_read_stale(recording: Recording, random: Random) -> None:
@@ -302,7 +305,7 @@ def _must_see(txn: Transaction, other: Transaction, level: str) -> bool:
 
 def _reads_match(order: Order, *, only_last: bool = False) -> bool:
     """Return whether running the transactions serially gives the recorded reads."""
-    store = Serial()
+    store = SerialStore()
     for txn in order:
         is_compared = txn.row.type == "ok" and (not only_last or txn is order[-1])
         for f, key, value in txn.row.value:
@@ -311,6 +314,9 @@ def _reads_match(order: Order, *, only_last: bool = False) -> bool:
             elif is_compared and (store.values.get(key) or None) != (value or None):
                 return False
     return True
+
+
+# Malformed histories.
 
 
 MALFORMED_VALUES = [None, True, 1.5, "{0}", "{T1}", -1, [1, 2], {"a": [1]}, [], [[None]], "r", 1 << 70]
@@ -328,7 +334,7 @@ def test_malformed_answers_do_not_crash_a_check() -> None:
     for number in range(300):
         workload = "rw-register" if number % 2 else "list-append"
         has_malformed_keys = number % 3 != 0
-        recording = history(Committed(), workload, random, count=8, clients=3, keys=2)
+        recording = random_history(ReadCommittedStore(), workload, random, count=8, clients=3, keys=2)
 
         for row in recording.operations:
             row.value = [list(part) for part in row.value]

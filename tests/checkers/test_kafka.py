@@ -2,13 +2,11 @@
 
 A send appends a message to a log and returns its offset. A poll names the first offset that it wants of each log,
 and returns [offset, message] pairs. Consumers commit the offset up to which they have read.
-
-`Story`, in `stories.py`, builds the recordings.
 """
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 FROM_START = {"k1": 0}
 CORRECT_LOG = [[0, 71], [1, 72]]
@@ -22,34 +20,34 @@ LOG_BY_BUG = {
 OFFSETS_BY_BUG = {"offsets against the order": (1, 0), "one offset for two": (0, 0)}
 
 
-def logs(bug: str = "") -> Story:
+def run_with_bug(bug: str | None) -> RecordingBuilder:
     """Send the messages 71 and 72 to log k1, consume them, and read both nodes. `bug` changes some answers."""
-    story = Story(nodes=2)
+    run = RecordingBuilder(nodes=2)
 
     first_offset, second_offset = OFFSETS_BY_BUG.get(bug, (0, 1))
     second_outcome = "fail:temporarily-unavailable" if bug == "refused" else "ok"
-    story.then("send", value=["k1", 71], result=first_offset)
-    story.then("send", second_outcome, value=["k1", 72], result=second_offset)
+    run.then("send", value=["k1", 71], result=first_offset)
+    run.then("send", second_outcome, value=["k1", 72], result=second_offset)
 
     log = LOG_BY_BUG.get(bug, CORRECT_LOG)
     committed = {"k1": 7} if bug == "never committed" else {"k1": 1}
-    story.then("poll", value=FROM_START, result={"k1": log})
-    story.then("commit_offsets", value={"k1": 1}, result={"k1": 1})
-    story.then("list_committed_offsets", value=["k1"], result=committed)
+    run.then("poll", value=FROM_START, result={"k1": log})
+    run.then("commit_offsets", value={"k1": 1}, result={"k1": 1})
+    run.then("list_committed_offsets", value=["k1"], result=committed)
 
-    add_final_reads(story, "n1", log)
-    add_final_reads(story, "n2", log, bug)
-    return story
+    add_final_reads(run, "n1", log)
+    add_final_reads(run, "n2", log, bug)
+    return run
 
 
-def add_final_reads(story: Story, node: str, log: list[list[int]], bug: str = "") -> None:
+def add_final_reads(run: RecordingBuilder, node: str, log: list[list[int]], bug: str | None = None) -> None:
     polled = log[:1] if bug in ("lost", "not read to the end") else log
-    story.then("poll", value=FROM_START, result={"k1": polled}, node=node, final=True)
+    run.then("poll", value=FROM_START, result={"k1": polled}, node=node, final=True)
     if bug == "lost":  # Only an empty poll proves that the log ends here.
-        story.then("poll", value={"k1": 1}, result={}, node=node, final=True)
+        run.then("poll", value={"k1": 1}, result={}, node=node, final=True)
 
     committed = {} if bug == "forgotten" else {"k1": 1}
-    story.then("list_committed_offsets", value=["k1"], result=committed, node=node, final=True)
+    run.then("list_committed_offsets", value=["k1"], result=committed, node=node, final=True)
 
 
 @pytest.mark.parametrize(
@@ -68,11 +66,14 @@ def add_final_reads(story: Story, node: str, log: list[list[int]], bug: str = ""
     ],
 )
 def test_each_planted_bug_is_named(bug, why):
-    result = logs(bug).check("kafka")
+    result = run_with_bug(bug).check("kafka")
     assert (result.valid, result.why) == ("fail", why)
     assert result.evidence
 
 
 def test_a_complete_log_passes():
-    assert logs().check("kafka").valid == "pass"
-    assert logs("not read to the end").check("kafka").valid == "unknown"
+    assert run_with_bug(None).check("kafka").valid == "pass"
+
+
+def test_a_log_that_was_not_read_to_its_end_is_unknown():
+    assert run_with_bug("not read to the end").check("kafka").valid == "unknown"

@@ -3,21 +3,22 @@
 A lease expires `at_most` seconds after its event. Its holder writes to a shared resource with a fencing token,
 which grows with each lease. The position of a write is its place in the order in which the resource applied them.
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@100` sets its time in ms, `n1/1` is n1 after a restart, and `!`
+marks an event that the runner recorded.
 """
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 
-def with_writes(*writes: tuple[int, int]) -> Story:
+def with_writes(*writes: tuple[int, int]) -> RecordingBuilder:
     """Return a run with acknowledged work, given as (position, token)."""
-    story = Story()
+    run = RecordingBuilder()
     for position, token in writes:
         result = {"holder": "n1", "token": token, "position": position}
-        story.then("work", result=result)
-    return story
+        run.then("work", result=result)
+    return run
 
 
 @pytest.mark.parametrize(
@@ -35,8 +36,8 @@ def test_writes_follow_token_order(writes, verdict):
 
 
 def test_unanswered_writes_count():
-    story = with_writes((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
-    result = story.check("one-effective-leader")
+    run = with_writes((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
+    result = run.check("one-effective-leader")
     assert result.valid == "fail"
     assert [item.text.partition(",")[0] for item in result.evidence] == [
         "the resource accepted write 2 of n2 with token 12",
@@ -83,4 +84,4 @@ def test_unanswered_writes_count():
     ],
 )
 def test_leases_do_not_overlap(events, verdict):
-    assert Story(events).check("leases-disjoint").valid == verdict
+    assert RecordingBuilder(events).check("leases-disjoint").valid == verdict

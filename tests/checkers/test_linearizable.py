@@ -17,15 +17,16 @@ from random import Random
 
 import pytest
 
-from chaosctl.checkers import linearizable, linearizable_search
-from chaosctl.checkers.linearizable import judge_objects
-from chaosctl.checkers.linearizable_models import Queue, Register
-from chaosctl.checkers.linearizable_search import search
-from chaosctl.checkers.objects import steps_of
+from chaosctl.checkers.linearizability import linearizable
+from chaosctl.checkers.linearizability import search as linearizable_search
+from chaosctl.checkers.linearizability.linearizable import judge_objects
+from chaosctl.checkers.linearizability.models import Queue, Register
+from chaosctl.checkers.linearizability.search import search
+from chaosctl.checkers.steps import steps_of
 from chaosctl.history.calls import calls_of
 from chaosctl.history.importing import import_history
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 
 @pytest.mark.parametrize(
@@ -53,7 +54,7 @@ from tests.checkers.stories import Story
     ],
 )
 def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
-    assert _story(history).check("linearizable").valid == verdict
+    assert _parse_history(history).check("linearizable").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -67,12 +68,14 @@ def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
     ],
 )
 def test_keys_are_checked_separately(history, verdict):
-    assert _story(history).check("linearizable").valid == verdict
+    assert _parse_history(history).check("linearizable").valid == verdict
 
 
 def test_values_may_name_their_register():
-    assert _story("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").check("linearizable").valid == "pass"
-    assert _story("0-10 write [1,7]; 20-30 read [1,null]").check("linearizable").valid == "fail"
+    assert (
+        _parse_history("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").check("linearizable").valid == "pass"
+    )
+    assert _parse_history("0-10 write [1,7]; 20-30 read [1,null]").check("linearizable").valid == "fail"
 
 
 @pytest.mark.parametrize("check", ["linearizable", "sequential"])
@@ -93,28 +96,28 @@ def test_values_may_name_their_register():
     ],
 )
 def test_a_history_that_needs_no_storage_is_unknown(history, check):
-    result = _story(history).check(check)
+    result = _parse_history(history).check(check)
     assert (result.valid, result.why.split(":")[0]) == ("unknown", "Nothing was compared")
 
 
 def test_a_refused_write_must_stay_invisible():
-    assert _story("0-10 fail write 1; 20-30 read null").check("linearizable").valid == "pass"
-    assert _story("0-10 fail write 1; 20-30 read 1").check("linearizable").valid == "fail"
+    assert _parse_history("0-10 fail write 1; 20-30 read null").check("linearizable").valid == "pass"
+    assert _parse_history("0-10 fail write 1; 20-30 read 1").check("linearizable").valid == "fail"
 
 
 def test_a_contended_mutex_has_one_holder():
-    held = "0-10 acquire null; 20-50 acquire null; 40-45 release null"
-    assert _story(held).check("linearizable").valid == "pass"
-    assert _story("0-10 acquire null; 20-30 acquire null").check("linearizable").valid == "fail"
+    handed_over = "0-10 acquire null; 20-50 acquire null; 40-45 release null"
+    assert _parse_history(handed_over).check("linearizable").valid == "pass"
+    assert _parse_history("0-10 acquire null; 20-30 acquire null").check("linearizable").valid == "fail"
 
 
 def test_history_order_breaks_ties_in_time():
-    after = Story().call("write", 0, 10, value=1).call("read", 10, 20, result=None)
-    assert after.check("linearizable").valid == "fail"
+    run = RecordingBuilder().call("write", 0, 10, value=1).call("read", 10, 20, result=None)
+    assert run.check("linearizable").valid == "fail"
 
 
 def test_a_stale_read_is_explained():
-    result = _story("0-10 write 1; 20-30 write 2; 40-50 read 1").check("linearizable")
+    result = _parse_history("0-10 write 1; 20-30 write 2; 40-50 read 1").check("linearizable")
     assert result.why == "c2 read 1 through n1, but 2 had already replaced it."
     assert [item.text for item in result.evidence] == [
         "c0 wrote 1 through n1 at 0.010 s",
@@ -125,7 +128,7 @@ def test_a_stale_read_is_explained():
 
 
 @pytest.mark.parametrize(
-    ("history", "why", "instead", "written"),
+    ("history", "why", "instead", "write_evidence"),
     [
         (
             "0-10 write 1; 20- write 2; 30-40 read 2; 50-60 read 1",
@@ -160,13 +163,13 @@ def test_a_stale_read_is_explained():
         ),
     ],
 )
-def test_each_expected_value_has_its_write_as_evidence(history, why, instead, written):
-    result = _story(history).check("linearizable")
+def test_each_expected_value_has_its_write_as_evidence(history, why, instead, write_evidence):
+    result = _parse_history(history).check("linearizable")
     assert result.why == why
     assert result.contradiction.instead == instead
     texts = [item.text for item in result.evidence]
-    assert [text for text in written if text not in texts] == []
-    assert len(texts) <= 7
+    assert [text for text in write_evidence if text not in texts] == []
+    assert len(texts) <= 7, "the evidence stays short"
 
 
 @pytest.mark.parametrize(
@@ -178,28 +181,28 @@ def test_each_expected_value_has_its_write_as_evidence(history, why, instead, wr
     ],
 )
 def test_transactions_see_several_registers_at_one_instant(transactions, verdict):
-    assert _story(transactions).check("linearizable").valid == verdict
+    assert _parse_history(transactions).check("linearizable").valid == verdict
 
 
 def test_operations_without_a_model_are_unknown():
-    assert Story().call("transfer", 0, 1).check("linearizable").valid == "unknown"
+    assert RecordingBuilder().call("transfer", 0, 1).check("linearizable").valid == "unknown"
 
 
 def test_an_exhausted_budget_is_unknown():
-    story = _impossible_dequeue(concurrent_enqueues=8)
-    calls = calls_of(story.recording())
+    run = _impossible_dequeue(concurrent_enqueues=8)
+    calls = calls_of(run.recording())
     assert judge_objects({"q": calls}, Queue(), budgets=(10, 100)).valid == "unknown"
 
 
 def test_a_search_that_would_take_too_much_memory_is_unknown(monkeypatch):
     monkeypatch.setattr(linearizable_search, "MAX_MEMORY_BYTES", 100_000)
-    story = _impossible_dequeue(concurrent_enqueues=8)
-    assert judge_objects({"q": calls_of(story.recording())}, Queue()).valid == "unknown"
+    run = _impossible_dequeue(concurrent_enqueues=8)
+    assert judge_objects({"q": calls_of(run.recording())}, Queue()).valid == "unknown"
 
 
 def test_all_objects_share_a_budget(monkeypatch):
-    story = _impossible_dequeue(concurrent_enqueues=4)
-    queues = {"q": calls_of(story.recording())}
+    run = _impossible_dequeue(concurrent_enqueues=4)
+    queues = {"q": calls_of(run.recording())}
     assert judge_objects(queues, Queue()).valid == "fail"
     monkeypatch.setattr(linearizable, "MAX_TOTAL_CONFIGURATIONS", 10)
     assert judge_objects(queues, Queue()).valid == "unknown"
@@ -207,9 +210,11 @@ def test_all_objects_share_a_budget(monkeypatch):
 
 def test_equal_writes_without_answers_do_not_multiply_the_search():
     writes = "; ".join("0- write 1" for _ in range(40))
-    steps = steps_of(calls_of(_story(f"{writes}; 0-10 write 2; 20-30 read 1; 40-50 read 3").recording()), Register())
-    found = search(steps, Register(), budget=1000)
-    assert found.is_linearizable is False
+    steps = steps_of(
+        calls_of(_parse_history(f"{writes}; 0-10 write 2; 20-30 read 1; 40-50 read 3").recording()), Register()
+    )
+    result = search(steps, Register(), budget=1000)
+    assert result.is_linearizable is False
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -222,10 +227,10 @@ def test_a_long_jepsen_log_fails_only_with_a_planted_stale_read(tmp_path, seed, 
     assert judge_check("linearizable", import_history(path).recording, Register()).valid == verdict
 
 
-def _impossible_dequeue(concurrent_enqueues: int) -> Story:
+def _impossible_dequeue(concurrent_enqueues: int) -> RecordingBuilder:
     """Return a history that fails only after the search has tried every order of the enqueues."""
     enqueues = [f"0-100 enqueue {number}" for number in range(concurrent_enqueues)]
-    return _story("; ".join([*enqueues, "200-300 dequeue 99"]))
+    return _parse_history("; ".join([*enqueues, "200-300 dequeue 99"]))
 
 
 def _atomic_register_log(random: Random, clients: int = 5, steps: int = 600) -> list[str]:
@@ -251,9 +256,9 @@ def _atomic_register_log(random: Random, clients: int = 5, steps: int = 600) -> 
     return rows + list(pending.values())
 
 
-def _story(history: str) -> Story:
+def _parse_history(history: str) -> RecordingBuilder:
     """Parse `0-10 write 1; 20- info read 5`: times in ms, optional outcome, operation, argument or result."""
-    story = Story()
+    run = RecordingBuilder()
     for clause in history.split("; "):
         span, *rest, f, text = clause.split()
         begin, end = span.split("-")
@@ -266,5 +271,5 @@ def _story(history: str) -> Story:
         else:
             request = None
         outcome = rest[0] if rest else "ok"
-        story.call(f, float(begin), float(end) if end else None, outcome, value=request, result=value)
-    return story
+        run.call(f, float(begin), float(end) if end else None, outcome, value=request, result=value)
+    return run

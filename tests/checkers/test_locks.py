@@ -1,16 +1,16 @@
 """Locks: histories with two owners at once, and with fencing tokens that do not grow.
 
-`owners` explains the notation. `Story`, in `stories.py`, builds the recordings.
+`parse_lock_history` explains the notation.
 """
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 REFUSED = "fail:precondition-failed"
 
 
-def owners(text: str, **options) -> Story:
+def parse_lock_history(text: str, **options) -> RecordingBuilder:
     """Parse operations on one lock, separated by spaces.
 
     a:0-5     a requests the lock at 0 ms, and gets it at 5 ms
@@ -19,29 +19,29 @@ def owners(text: str, **options) -> Story:
     a!20?     the release gets no answer
     a!20-     the release is refused: the service says that a does not hold the lock
     """
-    story = Story(workload_options=options)
+    run = RecordingBuilder(workload_options=options)
     for word in text.split():
         if "!" in word:
-            add_release(story, word)
+            add_release(run, word)
         else:
-            add_acquire(story, word)
-    return story
+            add_acquire(run, word)
+    return run
 
 
-def add_acquire(story: Story, word: str) -> None:
+def add_acquire(run: RecordingBuilder, word: str) -> None:
     request, _, token = word.partition("=")
     owner, span = request.split(":")
     begin_ms, end_ms = map(int, span.split("-"))
     result = {"owner": owner, "token": int(token)} if token else {"owner": owner}
-    story.call("acquire", begin_ms, end_ms, value={"owner": owner}, result=result)
+    run.call("acquire", begin_ms, end_ms, value={"owner": owner}, result=result)
 
 
-def add_release(story: Story, word: str) -> None:
+def add_release(run: RecordingBuilder, word: str) -> None:
     owner, time = word.rstrip("?-").split("!")
     begin_ms = int(time)
     end_ms = None if word.endswith("?") else begin_ms + 1
     outcome = REFUSED if word.endswith("-") else "ok"
-    story.call("release", begin_ms, end_ms, outcome, value={"owner": owner}, result={"owner": owner})
+    run.call("release", begin_ms, end_ms, outcome, value={"owner": owner}, result={"owner": owner})
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def add_release(story: Story, word: str) -> None:
     ],
 )
 def test_a_lock_has_one_owner_at_a_time(text, options, verdict):
-    assert owners(text, **options).check("mutual-exclusion").valid == verdict
+    assert parse_lock_history(text, **options).check("mutual-exclusion").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_a_lock_has_one_owner_at_a_time(text, options, verdict):
     ],
 )
 def test_fencing_tokens_grow_with_each_owner(text, verdict):
-    assert owners(text).check("fencing-tokens").valid == verdict
+    assert parse_lock_history(text).check("fencing-tokens").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -91,11 +91,11 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
     ],
 )
 def test_a_free_lock_must_be_granted(text, verdict):
-    story = owners(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"})
-    assert story.check("free-lock-granted").valid == verdict
+    run = parse_lock_history(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"})
+    assert run.check("free-lock-granted").valid == verdict
 
 
 def test_a_request_without_an_answer_may_hold_the_lock_for_ever():
-    story = owners("a:0-5 a!20").call("acquire", 21, None, value={"owner": "b"})
-    story.call("acquire", 30, 40, REFUSED, value={"owner": "z"})
-    assert story.check("free-lock-granted").valid == "pass"
+    run = parse_lock_history("a:0-5 a!20").call("acquire", 21, None, value={"owner": "b"})
+    run.call("acquire", 30, 40, REFUSED, value={"owner": "z"})
+    assert run.check("free-lock-granted").valid == "pass"

@@ -1,7 +1,7 @@
 """Checks of replicated logs.
 
-The properties and "Figure 8" are those of the Raft paper. `stories.py` explains `Story` and the notation of events.
-Their fields:
+The properties and "Figure 8" are those of the Raft paper. Each event is written as `node event field=value`. `n1/1` is
+n1 after a restart. These fields need explaining:
 
     before   the term of the previous entry
     by       the term of the leader that committed the entry
@@ -11,7 +11,7 @@ Their fields:
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 # Two different commands.
 A = '{"client":"c1","number":1}'
@@ -32,7 +32,7 @@ B = '{"client":"c2","number":1}'
     ],
 )
 def test_nodes_apply_the_same_commands(events, verdict):
-    assert Story(events).check("log-agreement").valid == verdict
+    assert RecordingBuilder(events).check("log-agreement").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_nodes_apply_the_same_commands(events, verdict):
     ],
 )
 def test_common_entry_implies_equal_prefix(events, verdict):
-    assert Story(events).check("log-matching").valid == verdict
+    assert RecordingBuilder(events).check("log-matching").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -60,8 +60,8 @@ def test_common_entry_implies_equal_prefix(events, verdict):
     ],
 )
 def test_leader_has_committed_entries(committed, log, verdict):
-    story = Story(f"n1 committed {committed}; n2 became_leader term=3; n2 leads_with term=3 {log}")
-    assert story.check("leader-completeness").valid == verdict
+    run = RecordingBuilder(f"n1 committed {committed}; n2 became_leader term=3; n2 leads_with term=3 {log}")
+    assert run.check("leader-completeness").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -75,10 +75,10 @@ def test_leader_has_committed_entries(committed, log, verdict):
     ],
 )
 def test_premature_commit_fails(copies, verdict):
-    story = Story(
+    run = RecordingBuilder(
         "n1 appended index=1 term=1 before=0 command=x; n1 became_leader term=3; "
         "n1 appended index=2 term=3 before=1 command=x"
     )
-    story.events(f"{copies}; n1 committed index=1 term=1 by=3")
-    story.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
-    assert story.check("leader-completeness").valid == verdict
+    run.events(f"{copies}; n1 committed index=1 term=1 by=3")
+    run.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
+    assert run.check("leader-completeness").valid == verdict

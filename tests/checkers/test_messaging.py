@@ -3,13 +3,14 @@
 n1 sends the messages g and h to n2, which consumes one by committing a transaction with the same ID (`gid`).
 `g/again1` is a copy that reconciliation resent, and `absorbed` says that n2 recognised a duplicate.
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@end-10` is 10 ms before the run ends, and `!` marks an event that
+the runner recorded.
 """
 
 import pytest
 
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 ACKED_G = "n1 message_acknowledged message=g consumer=n2"
 ACKED_H = "n1 message_acknowledged message=h consumer=n2"
@@ -50,23 +51,32 @@ G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
     ],
 )
 def test_acknowledged_messages_are_delivered(events, verdict):
-    assert Story(events).check("acknowledged-messages").valid == verdict
+    assert RecordingBuilder(events).check("acknowledged-messages").valid == verdict
 
 
-def test_messages_kept_by_a_broker_are_not_lost():
-    for events, verdict in (
-        (f"{BROKER_KILLED}; {BROKER_STARTED}; {G_SKIPPED}", "unknown"),
-        (f"{ACKED_G}; {BROKER_KILLED}; {BROKER_STARTED}; {ACKED_H}; {CONSUMED_H}", "fail"),
-    ):
-        recording = Story(events).recording()
-        acknowledgements = [event for event in recording.events if event.event == "message_acknowledged"]
-        for event in acknowledgements:
-            event.role = "broker"
-        assert judge_check("acknowledged-messages", recording).valid == verdict
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
+        (f"{BROKER_KILLED}; {BROKER_STARTED}; {G_SKIPPED}", "unknown"),  # It took g after its crash.
+        (f"{ACKED_G}; {BROKER_KILLED}; {BROKER_STARTED}; {ACKED_H}; {CONSUMED_H}", "fail"),  # It took g before.
+    ],
+)
+def test_a_broker_is_known_to_hold_only_messages_since_its_last_crash(events, verdict):
+    recording = RecordingBuilder(events).recording()
+    for event in recording.events:
+        if event.event == "message_acknowledged":
+            event.role = "broker"  # The pattern's own broker, which keeps its messages in the server.
+
+    assert judge_check("acknowledged-messages", recording).valid == verdict
+
+
+def test_a_withdrawn_message_does_not_show_that_an_earlier_one_was_lost():
+    result = RecordingBuilder(f"{ACKED_G}; {ACKED_H}; n3 aborted gid=h").check("acknowledged-messages")
+    assert result.counts == {"acknowledged": 2, "lost": 0, "undelivered": 1}
 
 
 def test_reason_names_the_broker_and_its_durability():
     started = "!runner server_started server=message-broker kind=redis promise=snapshots"
-    result = Story(f"{started}; {G_SKIPPED}").check("acknowledged-messages")
+    result = RecordingBuilder(f"{started}; {G_SKIPPED}").check("acknowledged-messages")
     assert result.why == "1 of 2 messages that redis (snapshots) acknowledged were lost."
     assert result.counts == {"acknowledged": 2, "lost": 1, "undelivered": 1}

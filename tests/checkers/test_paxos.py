@@ -2,13 +2,12 @@
 
 A value is chosen once a quorum, here two of three acceptors, has accepted it under one ballot.
 
-`stories.py` explains `Story` and the notation of events. In short: `2n1` is the ballot (2, n1), and `n1/1` is n1
-after a restart.
+Each event is written as `node event field=value`. `n1/1` is n1 after a restart, and `2n1` is the ballot (2, n1).
 """
 
 import pytest
 
-from tests.checkers.stories import Story, ballot
+from tests.checkers.recording_builder import RecordingBuilder, ballot
 
 CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
 
@@ -37,7 +36,7 @@ CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
     ],
 )
 def test_one_value_is_chosen(events, verdict):
-    assert Story(events).check("agreement").valid == verdict
+    assert RecordingBuilder(events).check("agreement").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -51,15 +50,15 @@ def test_one_value_is_chosen(events, verdict):
 )
 def test_clients_receive_one_value(answers, verdict):
     """Each answer is (operation, proposed value, returned value)."""
-    story = Story(workload="consensus")
+    run = RecordingBuilder(workload="consensus")
     for f, value, result in answers:
-        story.then(f, value=value, result=result)
-    assert story.check("agreement").valid == verdict
+        run.then(f, value=value, result=result)
+    assert run.check("agreement").valid == verdict
 
 
 def test_evidence_shows_both_learners():
     events = f"{CHOSEN_1}; n1 learned ballot=1n1 value=1; n2 learned ballot=1n1 value=1; n3 learned ballot=2n3 value=2"
-    result = Story(events).check("agreement")
+    result = RecordingBuilder(events).check("agreement")
     assert result.why == "Two values were chosen for slot 0: 1 and 2."
     assert [item.text for item in result.evidence] == [
         "n1 learned 1 under ballot (1, n1) at 0.003 s",
@@ -79,12 +78,12 @@ def test_evidence_shows_both_learners():
     ],
 )
 def test_only_proposed_values_are_chosen(events, verdict):
-    story = Story(events).call("propose", 0, 1, value=1, result=1).call("propose", 0, None, value=2)
-    assert story.check("validity").valid == verdict
+    run = RecordingBuilder(events).call("propose", 0, 1, value=1, result=1).call("propose", 0, None, value=2)
+    assert run.check("validity").valid == verdict
 
 
 def test_unknown_without_proposals():
-    assert Story("n1 learned value=1").check("validity").valid == "unknown"
+    assert RecordingBuilder("n1 learned value=1").check("validity").valid == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -106,11 +105,11 @@ def test_unknown_without_proposals():
     ],
 )
 def test_promises_are_kept(events, verdict):
-    assert Story(events).check("promise-kept").valid == verdict
+    assert RecordingBuilder(events).check("promise-kept").valid == verdict
 
 
 def test_resent_promise_keeps_its_position():
-    late = Story("n1/1 accepted ballot=3n1 value=1; n1 promised ballot=1n1; n1 accepted ballot=1n1 value=2")
+    late = RecordingBuilder("n1/1 accepted ballot=3n1 value=1; n1 promised ballot=1n1; n1 accepted ballot=1n1 value=2")
     assert late.check("promise-kept").valid == "pass"
 
 
@@ -127,7 +126,7 @@ def test_resent_promise_keeps_its_position():
     ],
 )
 def test_ballots_are_unique(events, verdict):
-    assert Story(events).check("one-value-a-ballot").valid == verdict
+    assert RecordingBuilder(events).check("one-value-a-ballot").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -144,12 +143,12 @@ def test_ballots_are_unique(events, verdict):
     ],
 )
 def test_learned_value_needs_a_quorum(events, verdict):
-    assert Story(events).check("learned-is-chosen").valid == verdict
+    assert RecordingBuilder(events).check("learned-is-chosen").valid == verdict
 
 
 def test_only_acceptors_count():
-    story = Story(f"{CHOSEN_1}; n3 learned value=1", placement={"acceptor": ("n1", "n3")})
-    assert story.check("learned-is-chosen").valid == "fail"
+    run = RecordingBuilder(f"{CHOSEN_1}; n3 learned value=1", placement={"acceptor": ("n1", "n3")})
+    assert run.check("learned-is-chosen").valid == "fail"
 
 
 @pytest.mark.parametrize(
@@ -172,33 +171,33 @@ def test_only_acceptors_count():
 )
 def test_proposal_adopts_the_highest_value(promises, value, verdict):
     """A promise is the acceptor and its accepted `ballot=value`, or `-`. `x2` delivers it twice."""
-    story = Story(placement={"acceptor": ("n1", "n2", "n3")})
+    run = RecordingBuilder(placement={"acceptor": ("n1", "n2", "n3")})
     for promise in promises.split(", "):
         node, report, *rest = promise.split()
         accepted_ballot, _, reported = report.partition("=")
         accepted = {"ballot": ballot(accepted_ballot), "value": int(reported)} if reported else None
         deliveries = next((int(word[1:]) for word in rest if word.startswith("x")), 1)
         promised_ballot = ballot("4n3" if "old" in rest else "5n3")
-        story.message(node, "n3", "promise", deliveries, ballot=promised_ballot, accepted=accepted)
-    story.message("n3", "n1", "accept", ballot=ballot("5n3"), value=value)
-    assert story.check("adoption").valid == verdict
+        run.message(node, "n3", "promise", deliveries, ballot=promised_ballot, accepted=accepted)
+    run.message("n3", "n1", "accept", ballot=ballot("5n3"), value=value)
+    assert run.check("adoption").valid == verdict
 
 
 def test_late_promise_does_not_count():
-    story = Story().message("n1", "n3", "promise", ballot=ballot("5n3"))
-    story.message("n3", "n1", "accept", ballot=ballot("5n3"), value=7)
-    story.message("n2", "n3", "promise", ballot=ballot("5n3"))
-    result = story.check("adoption")
+    run = RecordingBuilder().message("n1", "n3", "promise", ballot=ballot("5n3"))
+    run.message("n3", "n1", "accept", ballot=ballot("5n3"), value=7)
+    run.message("n2", "n3", "promise", ballot=ballot("5n3"))
+    result = run.check("adoption")
     assert result.valid == "fail"
     assert result.why == "n3 proposed 7 under (5, n3) with 1 of 2 required promises."
 
 
 def test_adoption_is_unknown_without_messages():
-    assert Story("n1 proposed ballot=1n1 value=1").check("adoption").valid == "unknown"
-    assert Story().message("n1", "n2", "prepare").check("adoption").valid == "unknown"
+    assert RecordingBuilder("n1 proposed ballot=1n1 value=1").check("adoption").valid == "unknown"
+    assert RecordingBuilder().message("n1", "n2", "prepare").check("adoption").valid == "unknown"
 
 
 def test_malformed_event_gives_unknown():
-    result = Story("n1 promised ballot=1n1; n1 accepted value=1").check("promise-kept")
+    result = RecordingBuilder("n1 promised ballot=1n1; n1 accepted value=1").check("promise-kept")
     assert result.valid == "unknown"
     assert "missing required field `ballot`" in result.why

@@ -1,11 +1,12 @@
 """Which exits fail a run. Recovery is tested with whole runs, in tests/runs/test_recovery.py.
 
-An exit is `expected` if a fault caused it. `stories.py` explains `Story` and the notation of events.
+An exit is `expected` if a fault caused it. Each event is written as `node event field=value`. `@100` sets its time in
+ms, and `!` marks an event that the runner recorded.
 """
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 EXITED = "@0 !n2 ready incarnation=0; @700 !n2 exited incarnation=0 status=2 error=panic"
 RESTART_FAILED = "@800 !n2 exited incarnation=1 expected=false was_starting=true status=1 error=corrupt"
@@ -26,12 +27,12 @@ RESTART_FAILED = "@800 !n2 exited incarnation=1 expected=false was_starting=true
     ],
 )
 def test_an_exit_fails_unless_a_fault_caused_it_or_the_file_allows_it(events, may_exit, why):
-    result = Story(events, tolerates_exits=may_exit).call("read", 0, 5).check("progress")
+    result = RecordingBuilder(events, tolerates_exits=may_exit).call("read", 0, 5).check("progress")
     assert result.valid == ("fail" if why else "pass")
     assert result.why.startswith(why)
 
 
 @pytest.mark.parametrize(("server", "valid"), [("n2", "unknown"), ("n1", "fail")])
 def test_an_application_is_not_blamed_for_a_server_that_cannot_start_again(server, valid):
-    story = Story(f"{EXITED} expected=true; {RESTART_FAILED}", tolerates_exits=True, server_nodes=(server,))
-    assert story.call("read", 0, 5).check("progress").valid == valid
+    run = RecordingBuilder(f"{EXITED} expected=true; {RESTART_FAILED}", tolerates_exits=True, server_nodes=(server,))
+    assert run.call("read", 0, 5).check("progress").valid == valid

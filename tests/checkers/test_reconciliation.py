@@ -3,37 +3,41 @@
 A reconciler compares the records of services. Here the record of transaction g is `damaged` on purpose, and the
 reconciler must report a `discrepancy` of the same kind. Transaction h is intact.
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@end-10` is 10 ms before the run ends, and `!` marks an event that
+the runner recorded.
 """
 
 import pytest
 
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
-DONE = "n1 committed gid=h"
+H_COMMITS = "n1 committed gid=h"
 DAMAGED = "n1 damaged gid=g kind=missing"
-FOUND = "n1 discrepancy gid=g kind=missing"
+REPORTED = "n1 discrepancy gid=g kind=missing"
 REPAIRED = "n1 repaired gid=g kind=missing"
 
 
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        (DONE, "pass"),  # Nothing injected, nothing reported.
-        (f"{DAMAGED}; {FOUND}; {REPAIRED}", "pass"),
-        (f"{DAMAGED}; {FOUND}; {FOUND}; {REPAIRED}", "pass"),  # Found twice, repaired once.
-        (f"{DAMAGED}; {FOUND}; {REPAIRED}; {REPAIRED}", "fail"),
+        (H_COMMITS, "pass"),  # Nothing injected, nothing reported.
+        (f"{DAMAGED}; {REPORTED}; {REPAIRED}", "pass"),
+        (f"{DAMAGED}; {REPORTED}; {REPORTED}; {REPAIRED}", "pass"),  # Found twice, repaired once.
+        (f"{DAMAGED}; {REPORTED}; {REPAIRED}; {REPAIRED}", "fail"),
         (DAMAGED, "fail"),  # Missed.
-        (FOUND, "fail"),  # A false alarm.
+        (REPORTED, "fail"),  # A false alarm.
         (f"{DAMAGED}; n1 discrepancy gid=g kind=amount", "fail"),  # The wrong kind.
-        (f"{DAMAGED}; {FOUND}; n1 discrepancy gid=f kind=missing", "fail"),  # One too many.
+        (f"{DAMAGED}; {REPORTED}; n1 discrepancy gid=f kind=missing", "fail"),  # One too many.
         (f"@end-100 {DAMAGED}", "pass"),  # Too late to be found.
         (f"{DAMAGED}; @end-1000 !n2 killed incarnation=0", "unknown"),  # n2 is down.
-        (f"{FOUND}; !n2 started lost_syncs=1", "unknown"),  # Its disk forgot something.
-        (f"n1 message_acknowledged message=g consumer=n2; {FOUND}", "pass"),  # A message broker lost it.
-        (f"n1 message_acknowledged message=g consumer=n2; n2 committed gid=g; {FOUND}", "fail"),
-        ("", "unknown"),
+        (f"{REPORTED}; !n2 started lost_syncs=1", "unknown"),  # Its disk forgot something.
+        (f"n1 message_acknowledged message=g consumer=n2; {REPORTED}", "pass"),  # A message broker lost it.
+        (f"n1 message_acknowledged message=g consumer=n2; n2 committed gid=g; {REPORTED}", "fail"),
     ],
 )
 def test_reconciler_finds_exactly_the_damage(events, verdict):
-    assert Story(f"{DONE}; {events}" if events else "").check("reconciles-exactly").valid == verdict
+    assert RecordingBuilder(f"{H_COMMITS}; {events}").check("reconciles-exactly").valid == verdict
+
+
+def test_a_run_without_transactions_is_unknown():
+    assert RecordingBuilder().check("reconciles-exactly").valid == "unknown"

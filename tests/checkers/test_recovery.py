@@ -1,7 +1,6 @@
 """A correct system never fails for too little time to recover: the run waits longer, or proves nothing.
 
-The leader crashes 200 ms before the workload ends. The fixture `simulate`, in `tests/conftest.py`, runs a whole
-experiment in virtual time.
+The leader crashes 200 ms before the workload ends.
 """
 
 import pytest

@@ -3,31 +3,34 @@
 In each case the bank refuses a transfer from account a0 to a1. Accounts open with 100. Another transaction, g,
 reserves 60 of a0 when it prepares, and takes them when it commits.
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@100` sets its time in ms, and `!` marks an event that the runner
+recorded.
 """
 
 import pytest
 
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
 
 OPTIONS = {"accounts": 3, "balance": 100}
-SENT_MS, REFUSED_MS, ANSWERED_MS = 400, 500, 600
+SENT_MS = 400
+REFUSED_MS = 500
+ANSWERED_MS = 600
 REFUSED = f'@{REFUSED_MS} n1 decided gid=c1-1 decision=abort cause="business-refusal"'
 RESERVED = 'n2 prepared gid=g effects={"a0":-60}'
-MOVED = f"{RESERVED}; n2 committed gid=g"
+DEBITED = f"{RESERVED}; n2 committed gid=g"
 
 
-def refused_transfer(events: str, amount: int, extra_fields: dict | None = None, **options) -> Story:
+def refused_transfer(events: str, amount: int, extra_fields: dict | None = None, **options) -> RecordingBuilder:
     """Return a run in which a client is refused a transfer of `amount`. `options` are those of the bank."""
-    story = Story(events, options=OPTIONS | options)
+    run = RecordingBuilder(events, options=OPTIONS | options)
     transfer = {"from": "a0", "to": "a1", "amount": amount} | (extra_fields or {})
-    return story.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value=transfer)
+    return run.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value=transfer)
 
 
-def verdict(events: str, amount: int, extra_fields: dict | None = None, **options) -> str:
+def judge_refusal(events: str, amount: int, extra_fields: dict | None = None, **options) -> str:
     return refused_transfer(events, amount, extra_fields, **options).check("refusals-justified").valid
 
 
@@ -36,10 +39,10 @@ def verdict(events: str, amount: int, extra_fields: dict | None = None, **option
     [
         (REFUSED, 100, "fail"),  # The balance is just enough.
         (REFUSED, 101, "pass"),
-        (f"@100 {MOVED}; {REFUSED}", 40, "fail"),
-        (f"@100 {MOVED}; {REFUSED}", 41, "pass"),
-        (f"@450 {MOVED}; {REFUSED}", 41, "pass"),  # Debited during the request.
-        (f"{REFUSED}; @550 {MOVED}", 41, "fail"),  # Debited after the refusal.
+        (f"@100 {DEBITED}; {REFUSED}", 40, "fail"),
+        (f"@100 {DEBITED}; {REFUSED}", 41, "pass"),
+        (f"@450 {DEBITED}; {REFUSED}", 41, "pass"),  # Debited during the request.
+        (f"{REFUSED}; @550 {DEBITED}", 41, "fail"),  # Debited after the refusal.
         (f"@100 {RESERVED}; {REFUSED}", 41, "pass"),  # Reserved money is unavailable.
         (f"@100 {RESERVED}; n2 aborted gid=g; {REFUSED}", 41, "fail"),  # The reservation was released.
         (REFUSED.replace("business-refusal", "lock-timeout"), 1, "pass"),
@@ -47,11 +50,11 @@ def verdict(events: str, amount: int, extra_fields: dict | None = None, **option
     ],
 )
 def test_low_balance_justifies_a_refusal(events, amount, expected):
-    assert verdict(events, amount) == expected
+    assert judge_refusal(events, amount) == expected
 
 
 def test_delayed_commit_may_justify_a_refusal():
-    recording = refused_transfer(f"{REFUSED}; @900 {MOVED}", amount=41).recording()
+    recording = refused_transfer(f"{REFUSED}; @900 {DEBITED}", amount=41).recording()
     for event in recording.events[1:]:
         event.incarnation = 1  # Emitted before the restart, and sent after it.
     assert judge_check("refusals-justified", recording).valid == "pass"
@@ -59,28 +62,25 @@ def test_delayed_commit_may_justify_a_refusal():
 
 @pytest.mark.parametrize(("limit", "expected"), [(0, "fail"), (110, "fail"), (109, "pass")])
 def test_limit_justifies_a_refusal(limit, expected):
-    assert verdict(REFUSED, 10, limit=limit) == expected
+    assert judge_refusal(REFUSED, amount=10, limit=limit) == expected
 
 
 @pytest.mark.parametrize(("taken", "expected"), [(60, "fail"), (95, "pass")])
 def test_poor_guarantor_justifies_a_refusal(taken, expected):
     events = f'@100 n2 prepared gid=g effects={{"a2":-{taken}}}; n2 committed gid=g; {REFUSED}'
-    assert verdict(events, 10, {"guarantor": "a2"}) == expected
+    assert judge_refusal(events, amount=10, extra_fields={"guarantor": "a2"}) == expected
 
 
 def test_refusal_without_a_request_is_ignored():
-    story = Story(REFUSED, options=OPTIONS)
-    story.call(
-        "transfer", REFUSED_MS + 100, REFUSED_MS + 200, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1}
-    )
-    assert story.check("refusals-justified").valid == "pass"
+    run = RecordingBuilder(REFUSED, options=OPTIONS)
+    transfer = {"from": "a0", "to": "a1", "amount": 1}
+    run.call("transfer", REFUSED_MS + 100, REFUSED_MS + 200, "fail:abort", value=transfer)  # Sent after the refusal.
+    assert run.check("refusals-justified").valid == "pass"
 
 
 def test_lost_data_justifies_any_refusal():
-    story = Story(REFUSED, options=OPTIONS)
-    story.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
-    recording = story.recording()
-    recording.events.insert(0, Event(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
+    recording = refused_transfer(REFUSED, amount=1).recording()
+    recording.events.insert(0, EventRow(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
     result = judge_check("refusals-justified", recording)
     assert result.valid == "pass"
     assert "None was compared" in result.why

@@ -1,7 +1,7 @@
 """Session guarantees and sequential consistency, on histories that tell them apart.
 
 A session is the sequence of one client's operations. The four guarantees are those of Terry et al., 1994. Siblings
-are concurrent values that one read returns together. `sessions` explains the notation.
+are concurrent values that one read returns together. `parse_sessions` explains the notation.
 """
 
 import json
@@ -10,11 +10,11 @@ from random import Random
 
 import pytest
 
-from chaosctl.checkers.linearizable_models import IMPOSSIBLE
+from chaosctl.checkers.linearizability.models import IMPOSSIBLE
 from chaosctl.checkers.values import hashable
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.small_histories import history, model_of
-from tests.checkers.stories import Story
+from tests.checkers.recording_builder import RecordingBuilder
+from tests.checkers.small_histories import model_of, random_steps
 
 RYW = "read-your-writes"
 MR = "monotonic-reads"
@@ -22,12 +22,12 @@ MW = "monotonic-writes"
 WFR = "writes-follow-reads"
 
 
-def sessions(text: str) -> Story:
+def parse_sessions(text: str) -> RecordingBuilder:
     """Parse consecutive operations, each after the name of its client.
 
     `A x=1` writes, `A x!1` writes without an answer, `A x? 1` reads, and `A x? 1+2` reads two siblings.
     """
-    story = Story()
+    run = RecordingBuilder()
     for clause in text.split("; "):
         match = re.fullmatch(r"(\w) (\w)([=?!]) ?(.+)", clause)
         assert match, clause
@@ -35,8 +35,8 @@ def sessions(text: str) -> Story:
         values = [json.loads(part) for part in value_text.split("+")]
         result = [key, values[0] if len(values) == 1 else {"siblings": values}]
         f, request = ("read", [key, None]) if kind == "?" else ("write", result)
-        story.then(f, is_answered=kind != "!", value=request, result=result, process=ord(client), client=client)
-    return story
+        run.then(f, is_answered=kind != "!", value=request, result=result, process=ord(client), client=client)
+    return run
 
 
 @pytest.mark.parametrize(
@@ -62,15 +62,16 @@ def sessions(text: str) -> Story:
         ("C x=1; A x? 1; A y=2; B y? 2; B x? 1", {WFR: "pass"}),
         ("C x=1; C x=3; A x? 3; A y=2; B y? 2; B x? 1", {WFR: "fail"}),
         ("A x=1; A x? 1; B x=1; A x? 1", {RYW: "unknown", MR: "unknown"}),  # The writer of 1 is ambiguous.
+        ("B x? null; A x=1; B x? 1; A x=null", {MR: "unknown"}),  # The first null need not be the one that A wrote.
     ],
 )
 def test_a_guarantee_fails_only_if_no_version_order_fits(text, verdicts):
-    recording = sessions(text).recording()
+    recording = parse_sessions(text).recording()
     assert {name: judge_check(name, recording).valid for name in verdicts} == verdicts
 
 
 def test_a_violation_shows_its_reads_and_writes():
-    result = sessions("A x=1; A y=2; B y? 2; B x? null").check(MW)
+    result = parse_sessions("A x=1; A y=2; B y? 2; B x? null").check(MW)
     assert [item.text.rpartition(" at ")[0] for item in result.evidence] == [
         'A wrote 1 to key "x" through n1',
         'A wrote 2 to key "y" through n1',
@@ -91,24 +92,26 @@ def test_a_violation_shows_its_reads_and_writes():
         ("A x=1; A x=2; B x? 2; B y=1; C y? 1; C x? 1", "fail"),  # It is not local: x and y alone each are sequential.
         ("A x!1; B x? 1; B x? null", "fail"),
         ("A x!1; B x? null; B x? 1", "pass"),
+        ("A x? 1; A x!1; A x? 1", "fail"),  # An unanswered write cannot precede an earlier read of its process.
+        ("A x!1; A x? null; A x? 1", "pass"),  # It can follow a later one.
         ("A x!1; B x? null", "unknown"),  # A store that keeps nothing says the same.
         ("A x=1; B x? null", "unknown"),
     ],
 )
 def test_sequential_consistency_keeps_process_order(text, verdict):
-    assert sessions(text).check("sequential").valid == verdict
+    assert parse_sessions(text).check("sequential").valid == verdict
 
 
 def test_evidence_shows_the_stuck_operations():
-    result = sessions("A x=1; B x? 1; B x? null").check("sequential")
+    result = parse_sessions("A x=1; B x? 1; B x? null").check("sequential")
     assert result.evidence[0].text == "the longest valid order has 2 of 3 operations"
     assert result.evidence[1].text.startswith("B read ")
 
 
 def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
     monkeypatch.setattr("chaosctl.checkers.sequential.MAX_CONFIGURATIONS", 5)
-    many = "; ".join(f"{name} x={number}" for number, name in enumerate("ABCDEF"))
-    assert sessions(f"{many}; G x? 1; G x? 2; G x? 1").check("sequential").valid == "unknown"
+    six_writes = "; ".join(f"{name} x={number}" for number, name in enumerate("ABCDEF"))
+    assert parse_sessions(f"{six_writes}; G x? 1; G x? 2; G x? 1").check("sequential").valid == "unknown"
 
 
 @pytest.mark.thorough
@@ -117,31 +120,21 @@ def test_the_search_agrees_with_brute_force(name):
     model = model_of(name)
     random = Random(f"sequential {name}")
     for _ in range(250):
-        steps = history(name, random, max_steps=6)
-        story = Story()
+        steps = random_steps(name, random, max_steps=6)
+        run = RecordingBuilder()
         by_process = {}
         for step in steps:
             process = random.randrange(3)
             by_process.setdefault(process, []).append(step)
             value = _as_json(step.value)
-            request = None if step.f in model.answers and name != "multi-register" else value
-            story.then(step.f, is_answered=step.returned is not None, value=request, result=value, process=process)
-        if all(step.returned is None for step in steps):
+            request = None if step.f in model.result_operations and name != "multi-register" else value
+            run.then(step.f, is_answered=step.return_row is not None, value=request, result=value, process=process)
+        if all(step.return_row is None for step in steps):
             continue
-        expected = "pass" if _interleaves(_sequences(by_process), model, model.initial) else "fail"
-        result = judge_check("sequential", story.recording(), model)
+        expected = "pass" if _has_valid_interleaving(list(by_process.values()), model, model.initial) else "fail"
+        result = judge_check("sequential", run.recording(), model)
         is_trivial = result.valid == "unknown" and result.why.startswith("Nothing was compared")
         assert ("pass" if is_trivial else result.valid) == expected, by_process
-
-
-def _sequences(by_process):
-    """Return the sequences that must keep their order. A step that its process gave up on is a sequence of its own."""
-    sequences = []
-    for *earlier, last in by_process.values():
-        answered = [step for step in earlier if step.returned is not None]
-        sequences.append([*answered, last])
-        sequences.extend([step] for step in earlier if step.returned is None)
-    return sequences
 
 
 def _as_json(value):
@@ -151,17 +144,17 @@ def _as_json(value):
     return None if type(value) is object else value
 
 
-def _interleaves(sequences, model, state):
-    """Try every interleaving, and every choice of what was not answered."""
-    if all(step.returned is None for sequence in sequences for step in sequence):
+def _has_valid_interleaving(processes, model, state):
+    """Try every order. A step waits only for the answered steps before it, and an unanswered one may be left out."""
+    if all(step.return_row is None for steps in processes for step in steps):
         return True
-    for index, sequence in enumerate(sequences):
-        if not sequence:
-            continue
-        rest = [*sequences[:index], sequence[1:], *sequences[index + 1 :]]
-        after = model.apply(state, sequence[0].f, hashable(sequence[0].value))
-        if after is not IMPOSSIBLE and _interleaves(rest, model, after):
-            return True
-        if sequence[0].returned is None and _interleaves(rest, model, state):
-            return True
+    for index, steps in enumerate(processes):
+        for position, step in enumerate(steps):
+            remaining = list(processes)
+            remaining[index] = steps[:position] + steps[position + 1 :]
+            next_state = model.apply(state, step.f, hashable(step.value))
+            if next_state is not IMPOSSIBLE and _has_valid_interleaving(remaining, model, next_state):
+                return True
+            if step.return_row is not None:
+                break
     return False

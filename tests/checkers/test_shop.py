@@ -6,29 +6,35 @@ Each role of the shop has its own final read. None stands for a node that did no
     sales     what a stock sold, as [order, item]
     charges   the orders that the till charged
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@100` sets its time in ms.
 """
 
 import pytest
 
-from tests.checkers.stories import END_MS, Story
+from tests.checkers.recording_builder import END_MS, RecordingBuilder
 
 PLACEMENT = {"storefront": ("n1", "n2"), "stock": ("n2", "n3"), "till": ("n3",)}
 
 
-def shop(orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None) -> Story:
+def shop_run(
+    orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None
+) -> RecordingBuilder:
     """Parse orders: `1:0` is order 1 for item 0, and `2:0?` is indeterminate. Final reads are given per node."""
-    story = Story(placement=PLACEMENT, options={"units": 3, "expiry": 0.3})
-    for at, words in enumerate(orders.split()):
-        number, _, item = words.rstrip("?").partition(":")
+    run = RecordingBuilder(placement=PLACEMENT, options={"units": 3, "expiry": 0.3})
+    for position, word in enumerate(orders.split()):
+        number, _, item = word.rstrip("?").partition(":")
         value = {"number": int(number), "item": int(item)}
-        outcome = "info" if words.endswith("?") else "ok"
-        story.call("order", 100 * at, 100 * at + 50, outcome, value=value, result=value | {"status": "pending"})
+        outcome = "info" if word.endswith("?") else "ok"
+        run.call(
+            "order", 100 * position, 100 * position + 50, outcome, value=value, result=value | {"status": "pending"}
+        )
     for f, answers in (("books", books), ("sales", sales), ("charges", charges)):
         for node, rows in (answers or {}).items():
-            missing = rows is None
-            story.call(f, END_MS, END_MS + 1, "fail:timeout" if missing else "ok", node=node, result=rows, final=True)
-    return story
+            is_unanswered = rows is None
+            run.call(
+                f, END_MS, END_MS + 1, "fail:timeout" if is_unanswered else "ok", node=node, result=rows, final=True
+            )
+    return run
 
 
 BOOKS = [[1, 0, "filled"], [2, 0, "refused"]]
@@ -39,14 +45,14 @@ CONSISTENT = {
 }
 
 
-def verdict(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
+def judge_shop(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
     """Return the verdict for a consistent shop in which `final_reads` replace the correct ones."""
-    return str(shop(orders, **(CONSISTENT | final_reads)).check(check).valid)
+    return str(shop_run(orders, **(CONSISTENT | final_reads)).check(check).valid)
 
 
 @pytest.mark.parametrize("check", ["orders-kept", "orders-settled", "sold-once", "never-oversold"])
 def test_consistent_books_pass(check):
-    assert verdict(check) == "pass"
+    assert judge_shop(check) == "pass"
 
 
 @pytest.mark.parametrize(
@@ -61,7 +67,7 @@ def test_consistent_books_pass(check):
     ],
 )
 def test_acknowledged_orders_are_in_all_books(orders, books, expected):
-    assert verdict("orders-kept", orders, books=books) == expected
+    assert judge_shop("orders-kept", orders, books=books) == expected
 
 
 @pytest.mark.parametrize(
@@ -79,7 +85,7 @@ def test_acknowledged_orders_are_in_all_books(orders, books, expected):
     ],
 )
 def test_parts_agree_on_every_order(final_reads, expected):
-    assert verdict("orders-settled", **final_reads) == expected
+    assert judge_shop("orders-settled", **final_reads) == expected
 
 
 @pytest.mark.parametrize(
@@ -93,21 +99,21 @@ def test_parts_agree_on_every_order(final_reads, expected):
     ],
 )
 def test_no_order_is_sold_or_charged_twice(final_reads, expected):
-    assert verdict("sold-once", **final_reads) == expected
+    assert judge_shop("sold-once", **final_reads) == expected
 
 
 @pytest.mark.parametrize(("sold", "expected"), [(3, "pass"), (4, "fail")])
 def test_no_item_is_oversold(sold, expected):
     sales = {"n2": [[number, 0] for number in range(1, sold)], "n3": [[9, 0], [10, 1]]}
-    assert verdict("never-oversold", sales=sales) == expected
+    assert judge_shop("never-oversold", sales=sales) == expected
 
 
-LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @2000 n3 sold order=2 item=0 left=1"
+STOCK_LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @2000 n3 sold order=2 item=0 left=1"
 """The stock of item 0 on n3: 3 units at first, 2 after one second, and 1 after two."""
 
 
 @pytest.mark.parametrize(
-    ("at", "left", "expected"),
+    ("at_ms", "left", "expected"),
     [
         (500, 3, "pass"),
         (1200, 3, "pass"),  # Stale for 0.2 s, within the expiry.
@@ -118,21 +124,21 @@ LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @200
         (1995, 1, "pass"),  # The level changed during the request.
     ],
 )
-def test_cached_levels_expire(at, left, expected):
-    story = Story(LEVELS, placement=PLACEMENT, options={"expiry": 0.3})
-    story.call("browse", at, at + 10, value=0, result={"item": 0, "left": {"n3": left}})
-    assert story.check("soft-state-bounded").valid == expected
+def test_cached_levels_expire(at_ms, left, expected):
+    run = RecordingBuilder(STOCK_LEVELS, placement=PLACEMENT, options={"expiry": 0.3})
+    run.call("browse", at_ms, at_ms + 10, value=0, result={"item": 0, "left": {"n3": left}})
+    assert run.check("soft-state-bounded").valid == expected
 
 
 @pytest.mark.parametrize(
-    ("left", "expected"),
+    ("n3_events", "expected"),
     [
         ("@1 n3 stocked item=0 left=1; @50 n3 sold order=1 item=0 left=0", "pass"),
         ("@1 n3 stocked item=0 left=2", "fail"),
     ],
 )
-def test_refusal_needs_empty_stocks(left, expected):
-    story = shop("1:0 2:0", **CONSISTENT).events(
-        f"@1 n2 stocked item=0 left=0; {left}; @200 n1 settled order=2 status=refused"
+def test_refusal_needs_empty_stocks(n3_events, expected):
+    run = shop_run("1:0 2:0", **CONSISTENT).events(
+        f"@1 n2 stocked item=0 left=0; {n3_events}; @200 n1 settled order=2 status=refused"
     )
-    assert story.check("orders-settled").valid == expected
+    assert run.check("orders-settled").valid == expected

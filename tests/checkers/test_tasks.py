@@ -3,33 +3,35 @@
 n1 and n2 lead in numbered epochs, and n3 and n4 are workers. A task may be executed several times. Each execution,
 or run, has a name such as "a" or "n3/1.1". An audit is a final read of the run that counts for each task.
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@100` sets its time in ms, `@end-10` is 10 ms before the run ends,
+`n1/1` is n1 after a restart, and `!` marks an event that the runner recorded.
 """
 
 import pytest
 
-from tests.checkers.stories import END_MS, Story
+from tests.checkers.recording_builder import END_MS, RecordingBuilder
 
 
-def tasks(events: str = "", answered: str = "", audits: str = "", **declared) -> Story:
-    """Parse answers and final audits, each separated by spaces.
+def task_run(events: str = "", answers: str = "", audits: str = "", **info_fields) -> RecordingBuilder:
+    """Parse answers and final audits, each separated by spaces. Task requests start at 100 ms, 200 ms and so on.
 
     The answer `1:a` says that run "a" completed task 1, and `1` alone is indeterminate.
     An audit lists such pairs, as in `1:a,2:b`, or is empty: `-`.
     """
-    story = Story(events, **declared)
-    for at, answer in enumerate(answered.split()):
-        task, _, run = answer.partition(":")
-        result = {"task": int(task), "run": run}
-        story.call("task", 100 * at + 100, 100 * at + 150, "ok" if run else "info", value=int(task), result=result)
+    run = RecordingBuilder(events, **info_fields)
+    for position, answer in enumerate(answers.split(), start=1):
+        task, _, run_id = answer.partition(":")
+        outcome = "ok" if run_id else "info"
+        result = {"task": int(task), "run": run_id}
+        run.call("task", 100 * position, 100 * position + 50, outcome, value=int(task), result=result)
     for audit in audits.split():
         runs = dict(part.split(":") for part in audit.strip("-").split(",") if part)
-        story.call("audit", END_MS, END_MS + 5, result=runs, final=True)
-    return story
+        run.call("audit", END_MS, END_MS + 5, result=runs, final=True)
+    return run
 
 
 @pytest.mark.parametrize(
-    ("events", "answered", "audits", "verdict"),
+    ("events", "answers", "audits", "verdict"),
     [
         ("", "1:n3/1.1", "1:n3/1.1", "pass"),
         ("n1 accepted epoch=1 task=1", "1:n3/1.1", "1:n3/1.1", "pass"),
@@ -42,12 +44,12 @@ def tasks(events: str = "", answered: str = "", audits: str = "", **declared) ->
         ("", "1:n3/1.1", "", "unknown"),  # No audit.
     ],
 )
-def test_accepted_tasks_are_done(events, answered, audits, verdict):
-    assert tasks(events, answered, audits).check("no-task-lost").valid == verdict
+def test_accepted_tasks_are_done(events, answers, audits, verdict):
+    assert task_run(events, answers, audits).check("no-task-lost").valid == verdict
 
 
 @pytest.mark.parametrize(
-    ("events", "answered", "audits", "verdict"),
+    ("events", "answers", "audits", "verdict"),
     [
         # Done twice, harmless:
         ("n3 started epoch=1 task=1; n4 started epoch=1 task=1", "1:n3/1.1", "1:n3/1.1", "pass"),
@@ -58,8 +60,8 @@ def test_accepted_tasks_are_done(events, answered, audits, verdict):
         ("", "1", "", "unknown"),
     ],
 )
-def test_one_run_counts_per_task(events, answered, audits, verdict):
-    assert tasks(events, answered, audits).check("one-effect-a-task").valid == verdict
+def test_one_run_counts_per_task(events, answers, audits, verdict):
+    assert task_run(events, answers, audits).check("one-effect-a-task").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -73,7 +75,7 @@ def test_one_run_counts_per_task(events, answered, audits, verdict):
     ],
 )
 def test_workers_reject_old_epochs(events, verdict):
-    assert tasks(events, "1").check("obedience").valid == verdict
+    assert task_run(events, "1").check("obedience").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -88,14 +90,14 @@ def test_workers_reject_old_epochs(events, verdict):
     ],
 )
 def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
-    story = tasks(events, "1", options={"switch": switch})
-    for node, at in commands:
-        story.fault(at, at, name="person", kind="operator", targets=[node])
-    assert story.check("manual-means-manual").valid == verdict
+    run = task_run(events, "1", options={"switch": switch})
+    for node, at_ms in commands:
+        run.fault(at_ms, at_ms, name="person", kind="operator", targets=[node])
+    assert run.check("manual-means-manual").valid == verdict
 
 
 @pytest.mark.parametrize(
-    ("events", "answered", "verdict"),
+    ("events", "answers", "verdict"),
     [
         ("@90 n1 serving epoch=1 done=0", "1:n3/1.1 2:n3/1.1", "pass"),  # No task was acknowledged yet.
         ("@300 n2 serving epoch=2 done=2", "1:n3/1.1 2:n3/1.1", "pass"),
@@ -106,12 +108,12 @@ def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
         ("", "1:n3/1.1", "unknown"),
     ],
 )
-def test_new_leader_knows_answered_tasks(events, answered, verdict):
-    assert tasks(events, answered).check("recovery-point").valid == verdict
+def test_new_leader_knows_answered_tasks(events, answers, verdict):
+    assert task_run(events, answers).check("recovery-point").valid == verdict
 
 
 @pytest.mark.parametrize(
-    ("events", "answered", "verdict"),
+    ("events", "answers", "verdict"),
     [
         ("@140 n1 finished epoch=1 task=1 run=a; @240 n2 finished epoch=2 task=2 run=b", "1:a 2:b", "pass"),
         ("@140 n2 finished epoch=2 task=1 run=a; @240 n1 finished epoch=1 task=2 run=b", "1:a 2:b", "fail"),
@@ -134,11 +136,11 @@ def test_new_leader_knows_answered_tasks(events, answered, verdict):
         ("", "1:a", "unknown"),
     ],
 )
-def test_old_leader_completes_no_later_task(events, answered, verdict):
-    assert tasks(events, answered).check("one-leader-serves").valid == verdict
+def test_old_leader_completes_no_later_task(events, answers, verdict):
+    assert task_run(events, answers).check("one-leader-serves").valid == verdict
 
 
 def test_old_leader_may_finish_an_earlier_task():
-    story = tasks("@140 n2 finished epoch=2 task=1 run=a; @145 n1 finished epoch=1 task=2 run=b", "1:a")
-    story.call("task", 120, 155, value=2, result={"task": 2, "run": "b"})
-    assert story.check("one-leader-serves").valid == "pass"
+    run = task_run("@140 n2 finished epoch=2 task=1 run=a; @145 n1 finished epoch=1 task=2 run=b", "1:a")
+    run.call("task", 120, 155, value=2, result={"task": 2, "run": "b"})
+    assert run.check("one-leader-serves").valid == "pass"

@@ -4,16 +4,20 @@ The transfer g moves 5 in two local transactions: a debit of account a0 on n1, a
 changes are its `legs`, and `g/back` is its refund. A dead letter is a message that was set aside after too many
 deliveries.
 
-`stories.py` explains `Story` and the notation of events.
+Each event is written as `node event field=value`. `@100` sets its time in ms, `@end-10` is 10 ms before the run ends,
+`@grace` is 2 s before it ends, `n1/1` is n1 after a restart, and `!` marks an event that the runner recorded.
 """
 
 import pytest
 
-from tests.checkers.stories import GRACE_START_MS, MS, Story
+from tests.checkers.recording_builder import GRACE_START_MS, MS, RecordingBuilder
 
 DEBIT = 'n1 prepared gid=g effects={"a0":-5}; n1 committed gid=g'
 CREDIT = 'n2 prepared gid=g effects={"a1":5}; n2 committed gid=g'
-WRONG_CREDIT = CREDIT.replace("a1", "a3")
+WRONG_CREDIT = 'n2 prepared gid=g effects={"a3":5}; n2 committed gid=g'
+WRONG_REFUND = 'n2 prepared gid=g/back effects={"a1":5}; n2 committed gid=g/back'
+DEBIT_OF_H = 'n1 prepared gid=h effects={"a0":-5}; n1 committed gid=h'
+H_ACCEPTED = 'n1 accepted_transfer gid=h legs={"a0":-5,"a1":5}'
 REFUND = 'n1 prepared gid=g/back effects={"a0":5}; n1 committed gid=g/back'
 ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
 
@@ -29,7 +33,7 @@ ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
         (f"{ACCEPTED}; {DEBIT}; {CREDIT}", "pass"),
         (f"{ACCEPTED}; {DEBIT}; {REFUND}", "pass"),
         (f"{ACCEPTED}; {DEBIT}; {WRONG_CREDIT}", "fail"),  # Arrived on another account.
-        (f"{DEBIT}; {CREDIT.replace('gid=g', 'gid=g/back')}", "fail"),  # Paid back to the wrong account.
+        (f"{DEBIT}; {WRONG_REFUND}", "fail"),  # Paid back to the wrong account.
         (f"{DEBIT}; {CREDIT}; n2 committed gid=g", "fail"),  # Arrived twice.
         (f"@end-10 {DEBIT}", "pass"),  # On its way as the run ended.
         (f"{DEBIT}; @end-1000 !n2 killed incarnation=0", "unknown"),  # n2 is down.
@@ -40,12 +44,12 @@ ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
         (f"{DEBIT}; @grace-1000 n3 decided gid=g decision=abort participants=[]", "fail"),  # No refund in 3 s.
         (f"{DEBIT}; @end-500 n3 decided gid=h decision=abort participants=[]", "fail"),  # Another transfer.
         # g is stuck:
-        (f"{DEBIT}; {DEBIT.replace('gid=g', 'gid=h')}; @end-500 n3 decided gid=h decision=abort", "fail"),
+        (f"{DEBIT}; {DEBIT_OF_H}; @end-500 n3 decided gid=h decision=abort", "fail"),
         ("n1 decided gid=g decision=abort participants=[]", "unknown"),  # Nothing ever happened.
     ],
 )
 def test_transfer_is_complete_or_undone(events, verdict):
-    assert Story(events).check("eventual-atomicity").valid == verdict
+    assert RecordingBuilder(events).check("eventual-atomicity").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -54,7 +58,7 @@ def test_transfer_is_complete_or_undone(events, verdict):
         (ACCEPTED, ["ok"], "pass"),
         (ACCEPTED, ["info", "ok"], "pass"),
         (f"{ACCEPTED}; {ACCEPTED}", ["ok"], "pass"),  # One transfer, reported twice.
-        (f"{ACCEPTED}; {ACCEPTED.replace('gid=g', 'gid=h')}", ["ok"], "fail"),  # One requested, two accepted.
+        (f"{ACCEPTED}; {H_ACCEPTED}", ["ok"], "fail"),  # One requested, two accepted.
         (ACCEPTED, ["ok", "ok"], "fail"),  # Two acknowledged, one accepted.
         (ACCEPTED, ["fail:abort"], "fail"),  # Refused, and accepted.
         (ACCEPTED, ["info"], "unknown"),  # No definite answer to compare.
@@ -62,10 +66,10 @@ def test_transfer_is_complete_or_undone(events, verdict):
     ],
 )
 def test_answers_match_accepted_transfers(events, outcomes, verdict):
-    story = Story(events)
+    run = RecordingBuilder(events)
     for outcome in outcomes:
-        story.then("transfer", outcome, value={"from": "a0", "to": "a1", "amount": 5})
-    assert story.check("acks-settled").valid == verdict
+        run.then("transfer", outcome, value={"from": "a0", "to": "a1", "amount": 5})
+    assert run.check("acks-settled").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -85,7 +89,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     ],
 )
 def test_no_message_is_left(events, verdict):
-    assert Story(events).check("nothing-left").valid == verdict
+    assert RecordingBuilder(events).check("nothing-left").valid == verdict
 
 
 THREE_DELIVERIES = "n1 message_stored message=g; n1 redelivered message=g nth=1; n1 redelivered message=g nth=2"
@@ -103,12 +107,12 @@ DEAD_LETTER = f"{THREE_DELIVERIES}; n1 dead_lettered message=g gid=g tries=3"
     ],
 )
 def test_deliveries_are_limited(events, verdict):
-    story = Story(events, options={"max_deliveries": 3})
-    assert story.check("nothing-left").valid == verdict
+    run = RecordingBuilder(events, options={"max_deliveries": 3})
+    assert run.check("nothing-left").valid == verdict
 
 
 @pytest.mark.parametrize(
-    ("later", "verdict"),
+    ("later_events", "verdict"),
     [
         ("", "fail"),
         ("@5000 n1 message_stored message=g; n1 message_done message=g", "pass"),
@@ -118,23 +122,22 @@ def test_deliveries_are_limited(events, verdict):
         ("@end-1000 !n1 killed incarnation=0", "unknown"),
     ],
 )
-def test_operator_revives_dead_letters(later, verdict):
-    story = Story(f"{DEAD_LETTER}; {later}")
-    story.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
-    assert story.check("nothing-left").valid == verdict
+def test_operator_revives_dead_letters(later_events, verdict):
+    run = RecordingBuilder(f"{DEAD_LETTER}; {later_events}")
+    run.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
+    assert run.check("nothing-left").valid == verdict
 
 
 def test_later_dead_letter_may_stay():
-    story = Story(f"@5000 {DEAD_LETTER}").fault_row(
-        "applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"}
-    )
-    assert story.check("nothing-left").valid == "pass"
+    run = RecordingBuilder(f"@5000 {DEAD_LETTER}")
+    run.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
+    assert run.check("nothing-left").valid == "pass"
 
 
 @pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, "fail"), (1500, "fail"), (2000, "unknown")])
 def test_delayed_task_may_still_finish_a_transfer(stalled_ms, verdict):
-    story = Story(DEBIT)
-    story.fault_row("armed", name="stall", kind="stall", targets=["n3"], details={"stall_ns": stalled_ms * MS})
-    story.fault_row("applied", GRACE_START_MS - 1000, name="stall", kind="stall", targets=["n3"], occurrence=0)
-    story.fault_row("healed", GRACE_START_MS, name="stall", kind="stall", targets=["n3"], occurrence=0)
-    assert story.check("eventual-atomicity").valid == verdict
+    run = RecordingBuilder(DEBIT)
+    run.fault_row("armed", name="stall", kind="stall", targets=["n3"], details={"stall_ns": stalled_ms * MS})
+    run.fault_row("applied", GRACE_START_MS - 1000, name="stall", kind="stall", targets=["n3"], occurrence=0)
+    run.fault_row("healed", GRACE_START_MS, name="stall", kind="stall", targets=["n3"], occurrence=0)
+    assert run.check("eventual-atomicity").valid == verdict

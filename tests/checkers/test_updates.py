@@ -1,25 +1,26 @@
 """Replicas must keep acknowledged updates, and revive nothing.
 
-`stories.py` explains the notation of events. An outcome is "ok", "fail:why" or "info:why", which is indeterminate.
+Each event is written as `node event field=value`. `@100` sets its time in ms, `n1/1` is n1 after a restart, and `!`
+marks an event that the runner recorded. An outcome is "ok", "fail:why" or "info:why", which is indeterminate.
 """
 
 import pytest
 
-from tests.checkers.stories import END_MS, Story
+from tests.checkers.recording_builder import END_MS, RecordingBuilder
 
 
-def updates(*operations, final=None, **story_options):
+def run_with_updates(*operations, final=None, **builder_options):
     """Build consecutive operations (f, value, outcome) on key 0, and the final read of each node."""
-    story = Story(**story_options)
+    run = RecordingBuilder(**builder_options)
     for f, value, outcome in operations:
-        story.then(f, outcome, value=[0, value], result=[0, value])
+        run.then(f, outcome, value=[0, value], result=[0, value])
     for node, value in (final or {}).items():
-        story.call("read", END_MS, END_MS + 5, node=node, value=[0, None], result=[0, value], final=True)
-    return story
+        run.call("read", END_MS, END_MS + 5, node=node, value=[0, None], result=[0, value], final=True)
+    return run
 
 
-def verdict(check, *operations, **story_options):
-    return updates(*operations, **story_options).check(check).valid
+def judge_updates(check, *operations, **builder_options):
+    return run_with_updates(*operations, **builder_options).check(check).valid
 
 
 @pytest.mark.parametrize(
@@ -36,7 +37,7 @@ def verdict(check, *operations, **story_options):
     ],
 )
 def test_added_element_stays_unless_removed(operations, final, expected):
-    assert verdict("no-lost-update", *operations, final=final) == expected
+    assert judge_updates("no-lost-update", *operations, final=final) == expected
 
 
 @pytest.mark.parametrize(
@@ -52,7 +53,7 @@ def test_added_element_stays_unless_removed(operations, final, expected):
     ],
 )
 def test_counter_is_within_its_bounds(operations, final, expected):
-    assert verdict("no-lost-update", *operations, final={"n1": final}) == expected
+    assert judge_updates("no-lost-update", *operations, final={"n1": final}) == expected
 
 
 @pytest.mark.parametrize(
@@ -66,12 +67,12 @@ def test_counter_is_within_its_bounds(operations, final, expected):
 )
 def test_write_stays_unless_replaced(events, final, expected):
     writes = [("write", 1, "ok"), ("write", 2, "ok")]
-    assert verdict("no-lost-update", *writes, events=events, final={"n1": final}) == expected
+    assert judge_updates("no-lost-update", *writes, events=events, final={"n1": final}) == expected
 
 
 def test_update_on_a_crashed_node_is_not_lost():
-    story = updates(("add", 1, "ok"), final={"n1": []}, events="@500 !n2 killed")
-    assert story.check("no-lost-update").valid == "unknown"
+    run = run_with_updates(("add", 1, "ok"), final={"n1": []}, events="@500 !n2 killed")
+    assert run.check("no-lost-update").valid == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -85,7 +86,7 @@ def test_update_on_a_crashed_node_is_not_lost():
     ],
 )
 def test_removed_element_stays_away(operations, final, expected):
-    assert verdict("no-resurrection", *operations, final={"n1": final}) == expected
+    assert judge_updates("no-resurrection", *operations, final={"n1": final}) == expected
 
 
 @pytest.mark.parametrize(
@@ -99,11 +100,11 @@ def test_removed_element_stays_away(operations, final, expected):
     ],
 )
 def test_old_version_stays_away(versions, expected):
-    assert Story(versions).call("read", 1, 2).check("discarded-for-good").valid == expected
+    assert RecordingBuilder(versions).call("read", 1, 2).check("discarded-for-good").valid == expected
 
 
 @pytest.mark.parametrize(
-    ("at", "value", "other_receivers", "expected"),
+    ("read_ms", "value", "other_receivers", "expected"),
     [
         (900, 5, [], "fail"),
         (100, 5, [], "pass"),  # Read before it was discarded.
@@ -111,12 +112,12 @@ def test_old_version_stays_away(versions, expected):
         (900, 5, ["n2"], "pass"),  # n2 received the write too.
     ],
 )
-def test_discarded_write_stays_away(at, value, other_receivers, expected):
-    story = Story('@500 n1 discarded term=1 writes=1 values=[["1",5]]')
-    story.call("read", at, at + 1, value=[1, None], result=[1, value], node="n2")
+def test_discarded_write_stays_away(read_ms, value, other_receivers, expected):
+    run = RecordingBuilder('@500 n1 discarded term=1 writes=1 values=[["1",5]]')
+    run.call("read", read_ms, read_ms + 1, value=[1, None], result=[1, value], node="n2")
     for node in ["n1", *other_receivers]:
-        story.message("c1", node, "write", key=1, value=5)
-    assert story.check("discarded-for-good").valid == expected
+        run.message("c1", node, "write", key=1, value=5)
+    assert run.check("discarded-for-good").valid == expected
 
 
 @pytest.mark.parametrize(
@@ -130,12 +131,12 @@ def test_discarded_write_stays_away(at, value, other_receivers, expected):
     ],
 )
 def test_hints_are_delivered(is_confirmed, events, expected):
-    story = Story(events).message("n1", "n1", "hint", home="n3", key="key/0")
+    run = RecordingBuilder(events).message("n1", "n1", "hint", home="n3", key="key/0")
     if is_confirmed:
-        story.message("n1", "n1", "hint_ok")
-    assert story.check("hints-delivered").valid == expected
+        run.message("n1", "n1", "hint_ok")
+    assert run.check("hints-delivered").valid == expected
 
 
 def test_hint_due_after_the_run_is_not_lost():
-    story = Story(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
-    assert story.message("n1", "n1", "hint_ok").check("hints-delivered").valid == "unknown"
+    run = RecordingBuilder(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
+    assert run.message("n1", "n1", "hint_ok").check("hints-delivered").valid == "unknown"

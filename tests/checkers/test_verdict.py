@@ -1,19 +1,20 @@
 """The verdict and exit code of a run, given its checks, thresholds and expectations.
 
-Most runs here are elections, in the notation of stories.py. In the later tests, the runner also reports a disturbance:
-the machine was so busy that it delayed processes or messages. A result that these delays could explain is unknown.
+Most runs here are elections, whose events are written as `node event field=value`. In the later tests, the runner also
+reports a disturbance: the machine was so busy that it delayed processes or messages. A result that these delays could
+explain is unknown.
 """
 
 import msgspec
 import pytest
 
 from chaosctl import checkers
-from chaosctl.experiment.model import Expect, Threshold
-from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
+from chaosctl.experiment.model import ExpectTable, Threshold
+from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.metrics import load
 from chaosctl.verdict.decide import judge
 from chaosctl.verdict.result import Verdict
-from tests.checkers.stories import END_MS, MS, Story
+from tests.checkers.recording_builder import END_MS, MS, RecordingBuilder
 
 ONE_LEADER = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted term=1 candidate=n1"
 TWO_LEADERS = "n1 became_leader term=1; n2 became_leader term=1; n1 voted term=1 candidate=n1"
@@ -24,16 +25,20 @@ ONE_VOTE = "one-vote-a-term"
 QUORUM = "quorum-backed"
 
 EXIT_CODES = {"pass": 0, "fail": 1, "unknown": 4}
+"""Of a run that is expected to pass. In general, 0 means as expected, 1 not as expected, and 4 undecided."""
 
 
-def _judge(story: Story, expect: Expect | None = None, *, checks=(SAFETY,), metrics=None):
+def _judge(run: RecordingBuilder, expect: ExpectTable | None = None, *, checks=(SAFETY,), metrics=None):
     """Judge a run. By default it is expected to pass, has one check, and has no metrics."""
-    return judge(story.recording(), expect or Expect(), list(checks), RunMetrics(metrics or {}))
+    return judge(run.recording(), expect or ExpectTable(), list(checks), RunMetrics(metrics or {}))
 
 
-def _story(events: str, **declared) -> Story:
+def _served_run(events: str, **info_fields) -> RecordingBuilder:
     """Return a run with these events and one successful operation, without which no run passes."""
-    return Story(events, **declared).call("who-leads", 0, 10, result={"leader": "n1", "term": 1})
+    return RecordingBuilder(events, **info_fields).call("who-leads", 0, 10, result={"leader": "n1", "term": 1})
+
+
+# Checks and expectations.
 
 
 @pytest.mark.parametrize(
@@ -54,56 +59,59 @@ def _story(events: str, **declared) -> Story:
     ],
 )
 def test_exit_code_compares_the_verdict_with_the_expectation(events, expected, violates, verdict, exit_code):
-    expect = Expect(verdict=expected, violates=violates)
-    result = _judge(_story(events), expect)
+    expect = ExpectTable(verdict=expected, violates=violates)
+    result = _judge(_served_run(events), expect)
     assert (result.verdict, result.exit_code, result.as_expected) == (verdict, exit_code, exit_code == 0)
 
 
 def test_fail_outranks_unknown():
-    story = Story(TWO_LEADERS).fault(from_ms=1000, to_ms=2000, touched=0)
-    expect = Expect(verdict="fail", violates=[SAFETY])
-    result = _judge(story, expect, checks=[SAFETY, "one-effective-leader"])
+    run = RecordingBuilder(TWO_LEADERS).fault(from_ms=1000, to_ms=2000, touched=0)
+    expect = ExpectTable(verdict="fail", violates=[SAFETY])
+    result = _judge(run, expect, checks=[SAFETY, "one-effective-leader"])
     assert (result.verdict, result.exit_code) == ("fail", 0)
     assert len(result.reasons) == 2  # No operation was sent, and the fault had no effect.
 
 
 def test_unknown_outranks_pass():
-    story = _story(ONE_LEADER).fault_row("never", why="no node was leader")
-    result = _judge(story)
+    run = _served_run(ONE_LEADER).fault_row("never", why="no node was leader")
+    result = _judge(run)
     assert (result.verdict, result.exit_code) == ("unknown", 4)
     assert result.why == 'Fault "split" did not start: no node was leader. Change its time or target.'
 
 
 def test_an_expected_failure_names_the_expected_check_first():
-    expect = Expect(verdict="fail", violates=[SAFETY])
-    result = _judge(_story(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
+    expect = ExpectTable(verdict="fail", violates=[SAFETY])
+    result = _judge(_served_run(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
     assert result.exit_code == 0
     assert result.why.startswith(f"{SAFETY}: ")
     assert result.why.endswith("Also failed: quorum-backed.")
 
 
 def test_a_run_without_checks_is_unknown():
-    result = _judge(_story(ONE_LEADER), checks=[])
+    result = _judge(_served_run(ONE_LEADER), checks=[])
     assert (result.verdict, result.exit_code) == ("unknown", 4)
 
 
 def test_the_file_can_add_checks():
-    expect = Expect(checks=[ONE_VOTE])
-    result = _judge(_story(ONE_LEADER), expect)
+    expect = ExpectTable(checks=[ONE_VOTE])
+    result = _judge(_served_run(ONE_LEADER), expect)
     assert list(result.checks) == [SAFETY, ONE_VOTE]
 
 
-def _metric(value: float | None, samples: int = 10, **labels) -> Measured:
+# Thresholds.
+
+
+def _metric(value: float | None, samples: int = 10, **labels) -> MeasuredMetric:
     """Return a metric with one value. `labels` say what it covers, such as a phase or a node."""
-    return Measured(unit="share", better="higher", values=[MeasuredValue(value=value, samples=samples, **labels)])
+    return MeasuredMetric(unit="share", better="higher", values=[MeasuredValue(value=value, samples=samples, **labels)])
 
 
-PARTS = [
+VALUES_BY_TYPE = [
     MeasuredValue(value=0, samples=1, extra={"type": "a"}),
     MeasuredValue(value=1, samples=1, extra={"type": "b"}),
 ]
 
-TYPED = Measured(unit="", values=[MeasuredValue(value=0.5, samples=1), *PARTS])
+METRIC_WITH_TYPES = MeasuredMetric(unit="", values=[MeasuredValue(value=0.5, samples=1), *VALUES_BY_TYPE])
 """A metric with a total, and one value for each of the types a and b."""
 
 
@@ -125,24 +133,24 @@ TYPED = Measured(unit="", values=[MeasuredValue(value=0.5, samples=1), *PARTS])
         ({"min": 0.9, "side": "n2"}, _metric(1.0, node="n1"), "unknown"),
         ({"min": 0.9, "f": "read"}, _metric(1.0, f="read"), "pass"),
         ({"min": 0.9}, _metric(1.0, f="read"), "unknown"),
-        ({"min": 0.9}, Measured(unit="", values=PARTS), "unknown"),
-        ({"min": 0.9, "type": "b"}, TYPED, "pass"),
-        ({"min": 0.9, "type": "a"}, TYPED, "fail"),
-        ({"min": 0.9, "type": "c"}, TYPED, "fail"),  # A type that did not occur is 0.
-        ({"max": 0, "type": "c"}, TYPED, "pass"),
-        ({"max": 0.5}, TYPED, "pass"),  # Without a type, the total counts.
+        ({"min": 0.9}, MeasuredMetric(unit="", values=VALUES_BY_TYPE), "unknown"),
+        ({"min": 0.9, "type": "b"}, METRIC_WITH_TYPES, "pass"),
+        ({"min": 0.9, "type": "a"}, METRIC_WITH_TYPES, "fail"),
+        ({"min": 0.9, "type": "c"}, METRIC_WITH_TYPES, "fail"),  # A type that did not occur is 0.
+        ({"max": 0, "type": "c"}, METRIC_WITH_TYPES, "pass"),
+        ({"max": 0.5}, METRIC_WITH_TYPES, "pass"),  # Without a type, the total counts.
     ],
 )
 def test_a_threshold_applies_to_the_selected_value(bounds, measured, valid):
-    expect = Expect(thresholds=[Threshold(metric="availability", **bounds)])
-    result = _judge(_story(ONE_LEADER), expect, metrics={"availability": measured})
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", **bounds)])
+    result = _judge(_served_run(ONE_LEADER), expect, metrics={"availability": measured})
     assert result.thresholds[0].valid == valid
     assert (result.verdict, result.exit_code) == (valid, EXIT_CODES[valid])
 
 
 def test_threshold_without_a_value_is_unknown():
-    expect = Expect(thresholds=[Threshold(metric="takeover-time", max=1.0)])
-    assert _judge(_story(ONE_LEADER), expect).verdict == "unknown"
+    expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", max=1.0)])
+    assert _judge(_served_run(ONE_LEADER), expect).verdict == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -150,33 +158,36 @@ def test_threshold_without_a_value_is_unknown():
     [({"max": 1.0}, "fail"), ({"max": 3.0}, "unknown"), ({"min": 1.0}, "pass"), ({"min": 3.0}, "unknown")],
 )
 def test_unfinished_interval_is_a_lower_bound(bounds, valid):
-    metric = Measured(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
-    expect = Expect(thresholds=[Threshold(metric="takeover-time", **bounds)])
-    result = _judge(_story(ONE_LEADER), expect, metrics={"takeover-time": metric})
+    metric = MeasuredMetric(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
+    expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", **bounds)])
+    result = _judge(_served_run(ONE_LEADER), expect, metrics={"takeover-time": metric})
     assert result.thresholds[0].valid == valid
 
 
 @pytest.mark.parametrize(("value", "exit_code"), [(1.0, 0), (0.1, 1), (None, 4)])
 def test_an_expected_failure_must_meet_its_thresholds(value, exit_code):
-    expect = Expect(verdict="fail", violates=[SAFETY], thresholds=[Threshold(metric="availability", min=0.5)])
-    result = _judge(_story(TWO_LEADERS), expect, metrics={"availability": _metric(value)})
+    expect = ExpectTable(verdict="fail", violates=[SAFETY], thresholds=[Threshold(metric="availability", min=0.5)])
+    result = _judge(_served_run(TWO_LEADERS), expect, metrics={"availability": _metric(value)})
     assert (result.verdict, result.exit_code) == ("fail", exit_code)
 
 
 def test_the_json_verdict_includes_evidence():
-    result = _judge(_story(TWO_LEADERS))
-    written = msgspec.json.decode(msgspec.json.encode(result))
-    assert written["checks"][SAFETY]["valid"] == "fail"
-    assert written["checks"][SAFETY]["evidence"][0]["events"] == ["n1/0/1"]
-    assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= written.keys()
+    result = _judge(_served_run(TWO_LEADERS))
+    document = msgspec.json.decode(msgspec.json.encode(result))
+    assert document["checks"][SAFETY]["valid"] == "fail"
+    assert document["checks"][SAFETY]["evidence"][0]["events"] == ["n1/0/1"]
+    assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
 
 @pytest.mark.parametrize("name", list(checkers.CHECKS))
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
-    result = _judge(Story(), checks=[name])
+    result = _judge(RecordingBuilder(), checks=[name])
     assert result.checks[name].valid == Verdict.UNKNOWN
     assert "does not fit" not in result.checks[name].why
-    assert type(checkers.load(name)).__doc__
+    assert type(checkers.load_check(name)).__doc__
+
+
+# A busy machine.
 
 
 DELAYS_NS = [(at_ms * MS, 230 * MS) for at_ms in range(0, END_MS, 700)]
@@ -187,7 +198,7 @@ BUSY = (
     f" slowdown_needed=18 delays={msgspec.json.encode(DELAYS_NS).decode()}"
 )
 # Both participants have prepared, and only n2 has committed.
-PARTIAL = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
+HALF_COMMITTED = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
 WHY_BUSY = (
     "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Repeat with `chaosctl run --slowdown 18`."
 )
@@ -200,15 +211,16 @@ WHY_BUSY = (
         (TWO_LEADERS, SAFETY, [], "fail"),  # No delay makes two leaders in a term.
         (ONE_LEADER, SAFETY, [], "pass"),
         (ONE_LEADER, SAFETY, [SAFETY], "unknown"),  # Delays may have hidden the bug.
-        (f"{PARTIAL}; n3 aborted gid=g", "atomic-commit", [], "fail"),  # No delay changes a decision.
-        (f"{PARTIAL}; n3 aborted gid=g; n3 heuristic_decision gid=g", "atomic-commit", [], "fail"),  # Nor a heuristic.
-        (PARTIAL, "atomic-commit", [], "unknown"),  # n3 may be about to commit.
+        (f"{HALF_COMMITTED}; n3 aborted gid=g", "atomic-commit", [], "fail"),  # No delay changes a decision.
+        # Nor a heuristic.
+        (f"{HALF_COMMITTED}; n3 aborted gid=g; n3 heuristic_decision gid=g", "atomic-commit", [], "fail"),
+        (HALF_COMMITTED, "atomic-commit", [], "unknown"),  # n3 may be about to commit.
     ],
 )
 def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdict):
-    story = _story(events, leader_event="became_leader", pattern="raft")
-    expect = Expect(verdict="fail" if violates else "pass", violates=violates)
-    result = _judge(story.events(BUSY), expect, checks=[check])
+    run = _served_run(events, leader_event="became_leader", pattern="raft")
+    expect = ExpectTable(verdict="fail" if violates else "pass", violates=violates)
+    result = _judge(run.events(BUSY), expect, checks=[check])
     assert result.verdict == verdict
 
     blames_the_machine = verdict == "unknown"
@@ -225,12 +237,12 @@ def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdi
     ],
 )
 def test_script_delays_explain_only_a_missing_failure(events, violates, verdict, exit_code):
-    story = _story(events, leader_event="became_leader", pattern="raft").events(
+    run = _served_run(events, leader_event="became_leader", pattern="raft").events(
         "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
         " slowdown_needed=3"
     )
-    expect = Expect(verdict="fail", violates=violates)
-    result = _judge(story, expect, checks=[])
+    expect = ExpectTable(verdict="fail", violates=violates)
+    result = _judge(run, expect, checks=[])
     assert (result.verdict, result.exit_code) == (verdict, exit_code)
     assert ("n2 waited 9 ms, and 5 ms can change the result" in result.why) == (exit_code == 4)
 
@@ -243,10 +255,10 @@ WHY_LATE = (
 
 @pytest.mark.parametrize(("metric", "valid"), [("latency-p95", "unknown"), ("availability", "fail")])
 def test_late_messages_affect_only_the_latency_of_programs(metric, valid):
-    expect = Expect(thresholds=[Threshold(metric=metric, max=0.4)])
-    measured = {metric: Measured(unit=load(metric).unit, values=_metric(0.5).values)}
-    story = _story(ONE_LEADER, pattern="").events(LATE)
-    result = _judge(story, expect, metrics=measured)
+    expect = ExpectTable(thresholds=[Threshold(metric=metric, max=0.4)])
+    measured = {metric: MeasuredMetric(unit=load(metric).unit, values=_metric(0.5).values)}
+    run = _served_run(ONE_LEADER, pattern="").events(LATE)
+    result = _judge(run, expect, metrics=measured)
     assert result.thresholds[0].valid == valid
 
 
@@ -262,16 +274,16 @@ def test_late_messages_affect_only_the_latency_of_programs(metric, valid):
     ],
 )
 def test_late_messages_make_a_barely_met_degradation_unknown(metric, bounds, is_barely_met):
-    expect = Expect(thresholds=[Threshold(metric=metric, **bounds)])
-    measured = {metric: Measured(unit=load(metric).unit, values=_metric(0.5).values)}
-    story = _story(ONE_LEADER, pattern="raft").events(LATE)
-    result = _judge(story, expect, metrics=measured)
+    expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
+    measured = {metric: MeasuredMetric(unit=load(metric).unit, values=_metric(0.5).values)}
+    run = _served_run(ONE_LEADER, pattern="raft").events(LATE)
+    result = _judge(run, expect, metrics=measured)
     assert result.thresholds[0].valid == ("unknown" if is_barely_met else "pass")
 
 
 def test_late_messages_hide_no_failed_check():
-    story = _story(NO_LEADER, leader_event="became_leader").events(LATE)
-    assert _judge(story, checks=["leader-in-the-end"]).verdict == "fail"
+    run = _served_run(NO_LEADER, leader_event="became_leader").events(LATE)
+    assert _judge(run, checks=["leader-in-the-end"]).verdict == "fail"
 
 
 @pytest.mark.parametrize(
@@ -291,10 +303,10 @@ def test_late_messages_hide_no_failed_check():
     ],
 )
 def test_a_busy_machine_affects_only_timing_thresholds(metric, bounds, valid, pattern, event, why):
-    expect = Expect(thresholds=[Threshold(metric=metric, **bounds)])
+    expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
     measured = {metric: _metric(0.5)}
-    story = _story(ONE_LEADER, pattern=pattern).events(event)
-    result = _judge(story, expect, metrics=measured)
+    run = _served_run(ONE_LEADER, pattern=pattern).events(event)
+    result = _judge(run, expect, metrics=measured)
     assert result.thresholds[0].valid == valid
     assert (result.thresholds[0].why == why) == (valid == "unknown")
     assert result.disturbance == (why if valid == "unknown" else "")
@@ -315,9 +327,9 @@ def test_a_busy_machine_affects_only_timing_thresholds(metric, bounds, valid, pa
 )
 def test_one_delay_affects_only_near_misses(metric, value, bounds, valid):
     busy = "!runner machine_busy process=n2 delay_ns=180e6 timeout_ns=50e6 slowdown_needed=0 delays=[[1e9,180e6]]"
-    expect = Expect(thresholds=[Threshold(metric=metric, **bounds)])
-    story = _story(ONE_LEADER).events(busy)
-    result = _judge(story, expect, metrics={metric: _metric(value)})
+    expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
+    run = _served_run(ONE_LEADER).events(busy)
+    result = _judge(run, expect, metrics={metric: _metric(value)})
     assert (result.verdict, bool(result.disturbance)) == (valid, valid == "unknown")
 
 
@@ -330,29 +342,31 @@ def test_one_delay_affects_only_near_misses(metric, value, bounds, valid):
     ],
 )
 def test_a_check_of_another_protocol_proves_nothing(check, events):
-    assert Story(events).check(check).valid == "unknown"
+    assert RecordingBuilder(events).check(check).valid == "unknown"
 
 
 def test_cause_ignores_the_details_of_a_run():
-    no_leader = _judge(_story(ONE_LEADER).fault_row("never", why="no node was leader"))
-    node_down = _judge(_story(ONE_LEADER).fault_row("never", why="n2 was down"))
+    no_leader = _judge(_served_run(ONE_LEADER).fault_row("never", why="no node was leader"))
+    node_down = _judge(_served_run(ONE_LEADER).fault_row("never", why="n2 was down"))
     assert no_leader.why != node_down.why
     assert no_leader.cause == node_down.cause != ""
 
 
 def test_the_cause_of_a_failure_is_its_check():
-    assert _judge(_story(TWO_LEADERS)).cause == SAFETY
+    assert _judge(_served_run(TWO_LEADERS)).cause == SAFETY
 
 
 @pytest.mark.parametrize(("message_delay_ms", "valid"), [(100, "unknown"), (1, "fail")])
 def test_a_program_is_not_blamed_if_late_messages_keep_all_clients_busy(message_delay_ms, valid):
     """The only client needs 200 ms for each operation, and two are due in that time."""
     round_trip_ms = 200
-    story = Story(ONE_LEADER).events(f"!runner messages_late mean_ns={message_delay_ms * MS} slowdown_needed=0")
+    run = RecordingBuilder(ONE_LEADER).events(
+        f"!runner messages_late mean_ns={message_delay_ms * MS} slowdown_needed=0"
+    )
     for start_ms in range(0, END_MS, round_trip_ms):
-        story.call("echo", start_ms, start_ms + round_trip_ms)
-        story.call("echo", start_ms, start_ms + round_trip_ms, "fail:not-sent")
+        run.call("echo", start_ms, start_ms + round_trip_ms)
+        run.call("echo", start_ms, start_ms + round_trip_ms, "fail:not-sent")
 
-    expect = Expect(thresholds=[Threshold(metric="availability", min=0.9)])
-    measured = {"availability": Measured(unit="share", values=_metric(0.5).values)}
-    assert _judge(story, expect, metrics=measured).thresholds[0].valid == valid
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.9)])
+    measured = {"availability": MeasuredMetric(unit="share", values=_metric(0.5).values)}
+    assert _judge(run, expect, metrics=measured).thresholds[0].valid == valid

@@ -15,7 +15,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from chaosctl.history.importing import declare
+from chaosctl.history.importing import imported_run_info
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 
@@ -40,7 +40,10 @@ class OpenTransaction:
     snapshot_version: int = 0
 
 
-class Serial:
+# The stores.
+
+
+class SerialStore:
     """Serializable: each transaction takes effect at one instant, when it commits."""
 
     def __init__(self) -> None:
@@ -68,7 +71,7 @@ class Serial:
         return [f, key, value]
 
 
-class Snapshot(Serial):
+class SnapshotStore(SerialStore):
     """Snapshot isolation: reads see the transaction's start. The first of two concurrent writers to commit wins."""
 
     def __init__(self) -> None:
@@ -94,7 +97,7 @@ class Snapshot(Serial):
         return txn.answer
 
 
-class Committed(Serial):
+class ReadCommittedStore(SerialStore):
     """Read committed: reads see the latest commits, and writes wait for their own commit."""
 
     def step(self, txn: OpenTransaction, part: Part) -> None:
@@ -114,32 +117,35 @@ class Committed(Serial):
         return txn.answer
 
 
+# Random histories.
+
+
 class Generator:
     """Generates micro-operations as Maelstrom does, and retires keys after some writes."""
 
-    def __init__(self, kind: str, random: Random, keys: int = KEYS) -> None:
-        self.write = "append" if kind == "list-append" else "w"
+    def __init__(self, workload: str, random: Random, keys: int = KEYS) -> None:
+        self.write_function = "append" if workload == "list-append" else "w"
         self.random = random
         self.keys = list(range(keys))
         self.next_key = keys
-        self.written: dict[int, int] = defaultdict(int)
+        self.write_counts: dict[int, int] = defaultdict(int)
 
-    def txn(self) -> list[Part]:
-        return [self.part() for _ in range(self.random.randint(1, MAX_TXN_LENGTH))]
+    def next_transaction(self) -> list[Part]:
+        return [self._next_part() for _ in range(self.random.randint(1, MAX_TXN_LENGTH))]
 
-    def part(self) -> Part:
+    def _next_part(self) -> Part:
         index = self.random.randrange(len(self.keys))
         key = self.keys[index]
         if self.random.random() < 0.5:
             return ["r", key, None]
-        self.written[key] += 1
-        if self.written[key] >= MAX_WRITES_PER_KEY:
+        self.write_counts[key] += 1
+        if self.write_counts[key] >= MAX_WRITES_PER_KEY:
             self.keys[index] = self.next_key
             self.next_key += 1
-        return [self.write, key, self.written[key]]
+        return [self.write_function, key, self.write_counts[key]]
 
 
-class _Running(NamedTuple):
+class _ClientTransaction(NamedTuple):
     """The transaction that a client is in."""
 
     request: list[Part]
@@ -147,41 +153,50 @@ class _Running(NamedTuple):
     txn: OpenTransaction
 
 
-class _Rows:
+class _HistoryRows:
     """The rows of a history, 1 ms apart."""
 
     def __init__(self) -> None:
         self.rows: list[Operation] = []
 
-    def add(self, process: int, kind: str, value: Any) -> None:
+    def add(self, process: int, row_type: str, value: Any) -> None:
         index = len(self.rows)
         self.rows.append(
-            Operation(index=index, time=index * 1_000_000, process=process, type=kind, f="txn", value=value)
+            Operation(index=index, time=index * 1_000_000, process=process, type=row_type, f="txn", value=value)
         )
 
 
-def history(
-    store: Serial, kind: str, random: Random, *, count: int, clients: int = 5, unanswered: float = 0.0, keys: int = KEYS
+def random_history(
+    store: SerialStore,
+    workload: str,
+    random: Random,
+    *,
+    count: int,
+    clients: int = 5,
+    unanswered: float = 0.0,
+    keys: int = KEYS,
 ) -> Recording:
     """Run `count` transactions and interleave their steps at random. The share `unanswered` gets no answer."""
-    generator = Generator(kind, random, keys)
-    rows = _Rows()
-    running: dict[int, _Running] = {}
+    generator = Generator(workload, random, keys)
+    rows = _HistoryRows()
+    running: dict[int, _ClientTransaction] = {}
     processes = list(range(clients))
     started = 0
     while started < count or running:
         client = random.randrange(clients)
         if client not in running:
             if started < count:
-                request = generator.txn()
+                request = generator.next_transaction()
                 rows.add(processes[client], "invoke", request)
-                running[client] = _Running(request, iter(request), store.begin())
+                running[client] = _ClientTransaction(request, iter(request), store.begin())
                 started += 1
             continue
+
         request, remaining, txn = running[client]
         if part := next(remaining, None):
             store.step(txn, part)
             continue
+
         del running[client]
         if random.random() < unanswered:
             if random.random() < 0.5:  # Only the answer was lost.
@@ -195,21 +210,24 @@ def history(
             rows.add(processes[client], "fail", request)
         else:
             rows.add(processes[client], "ok", answer)
-    return Recording(declare(Path("history"), rows.rows), rows.rows)
+    return Recording(imported_run_info(Path("history"), rows.rows), rows.rows)
+
+
+# Histories written by hand.
 
 
 PART = re.compile(
     r"""
-      \+(?P<list>[a-z])(?P<element>\d+)         # +x1
-    | (?P<read>[a-z])\[(?P<elements>[\d,]*)\]   # x[1,2]
-    | (?P<set>[a-z]):=(?P<value>\d+)            # x:=1
-    | (?P<got>[a-z])=(?P<answer>\w+)            # x=1
+      \+(?P<append_key>[a-z])(?P<element>\d+)           # +x1
+    | (?P<list_key>[a-z])\[(?P<elements>[\d,]*)\]       # x[1,2]
+    | (?P<write_key>[a-z]):=(?P<value>\d+)              # x:=1
+    | (?P<read_key>[a-z])=(?P<answer>\w+)               # x=1
     """,
     re.VERBOSE,
 )
 
 
-class _Parsed(NamedTuple):
+class _ParsedTransaction(NamedTuple):
     """One transaction in the notation of `parse_history`."""
 
     process: int
@@ -219,7 +237,7 @@ class _Parsed(NamedTuple):
     ends_late: bool
 
 
-def parse_history(story: str) -> Recording:
+def parse_history(text: str) -> Recording:
     """Parse transactions, each written as `process [outcome]: micro-operations`.
 
     +x1     append 1 to list x          x:=1   write 1 to register x
@@ -227,10 +245,10 @@ def parse_history(story: str) -> Recording:
     A; B    A ends before B starts      A | B  A and B are concurrent
     2*:     process 2 is also concurrent with the transactions after the next ";"
     """
-    rows = _Rows()
-    still_open: list[_Parsed] = []
-    for group in story.split(";"):
-        concurrent = [_transaction(text) for text in group.split("|")]
+    rows = _HistoryRows()
+    still_open: list[_ParsedTransaction] = []
+    for group in text.split(";"):
+        concurrent = [_parse_transaction(clause) for clause in group.split("|")]
         for txn in concurrent:
             rows.add(txn.process, "invoke", txn.request)
 
@@ -238,15 +256,15 @@ def parse_history(story: str) -> Recording:
         for txn in ending:
             rows.add(txn.process, txn.outcome, txn.answer)
         still_open = [txn for txn in concurrent if txn.ends_late]
-    return Recording(declare(Path("story"), rows.rows), rows.rows)
+    return Recording(imported_run_info(Path("history"), rows.rows), rows.rows)
 
 
-def _transaction(text: str) -> _Parsed:
+def _parse_transaction(text: str) -> _ParsedTransaction:
     head, _, body = text.partition(":")
     process, _, outcome = head.strip().partition(" ")
-    parts = [_part(match) for match in PART.finditer(body)]
+    parts = [_parse_part(match) for match in PART.finditer(body)]
     request = [[f, key, None if f == "r" else value] for f, key, value in parts]
-    return _Parsed(
+    return _ParsedTransaction(
         process=int(process.removesuffix("*")),
         request=request,
         outcome=outcome or "ok",
@@ -255,11 +273,11 @@ def _transaction(text: str) -> _Parsed:
     )
 
 
-def _part(match: re.Match[str]) -> Part:
-    if match["list"]:
-        return ["append", match["list"], int(match["element"])]
-    if match["read"]:
-        return ["r", match["read"], [int(each) for each in match["elements"].split(",") if each]]
-    if match["set"]:
-        return ["w", match["set"], int(match["value"])]
-    return ["r", match["got"], None if match["answer"] == "null" else int(match["answer"])]
+def _parse_part(match: re.Match[str]) -> Part:
+    if match["append_key"]:
+        return ["append", match["append_key"], int(match["element"])]
+    if match["list_key"]:
+        return ["r", match["list_key"], [int(digits) for digits in re.findall(r"\d+", match["elements"])]]
+    if match["write_key"]:
+        return ["w", match["write_key"], int(match["value"])]
+    return ["r", match["read_key"], None if match["answer"] == "null" else int(match["answer"])]

@@ -14,22 +14,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 
 PROGRAMS = ("chaosctl", "make", "pytest", "python", "python3", "pip", "cp")
-INDENTED = re.compile(rf"^    (?=(?:{'|'.join(PROGRAMS)}) )(.+)$")
-INLINE = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`")
+INDENTED_COMMAND = re.compile(rf"^    (?=(?:{'|'.join(PROGRAMS)}) )(.+)$")
+INLINE_COMMAND = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`")
 
-SETS_UP = "installs chaosctl, as CI itself has done"
+INSTALLS = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
-    "pip install .": SETS_UP,
-    "pip install '.[cluster]'": SETS_UP,
-    "pip install 'psycopg[binary]' redis": SETS_UP,
-    "pip install ./chaosctl-*.whl": SETS_UP,
-    "pip wheel --no-deps .": SETS_UP,
-    "pip install mfusepy": SETS_UP,
+    "pip install .": INSTALLS,
+    "pip install '.[cluster]'": INSTALLS,
+    "pip install 'psycopg[binary]' redis": INSTALLS,
+    "pip install ./chaosctl-*.whl": INSTALLS,
+    "pip wheel --no-deps .": INSTALLS,
+    "pip install mfusepy": INSTALLS,
     "pytest --chaos experiments/": "takes long; test_pytest_plugin.py runs the plugin on small files",
     'chaosctl compare examples/unique-ids/uuid4-py.toml --command "python3 uuid4.py" --command "python3 counter.py" '
     "--seeds 1": "test_old_and_new.py runs it",
@@ -37,31 +37,36 @@ NOT_RUN = {
 """Commands that no test runs from the page, each with the reason."""
 
 
+SERVICE_HEADER = "[system.service]"
+
+
+# Finding the commands of a page.
+
+
 @dataclass(frozen=True)
 class DocCommand:
     """A command as a page shows it."""
 
     text: str
-    code: int = 0
-    """Expected exit code."""
+    exit_code: int = 0
 
     @property
     def words(self) -> list[str]:
         return shlex.split(self.text)
 
 
-def commands(page: Path) -> list[DocCommand]:
+def find_commands(page: Path) -> list[DocCommand]:
     """Return the commands of a page, in its order."""
-    return list(_commands(page.read_text(encoding="utf-8")))
+    return list(_parse_page(page.read_text(encoding="utf-8")))
 
 
-def _commands(text: str) -> Iterator[DocCommand]:
+def _parse_page(text: str) -> Iterator[DocCommand]:
     fence: str | None = None  # The language of the open code block. None outside of blocks.
     block: list[str] = []
     for line in text.splitlines():
         if line.startswith("```"):
             if fence == "yaml":
-                yield from map(DocCommand, scripts(parse_yaml("\n".join(block))))
+                yield from map(DocCommand, _shell_lines(_parse_yaml("\n".join(block))))
             is_opening = fence is None
             fence = line.removeprefix("```").strip() if is_opening else None
             block = []
@@ -69,7 +74,7 @@ def _commands(text: str) -> Iterator[DocCommand]:
             yield _parse_command(line[2:])
         elif fence is not None:
             block.append(line)
-        elif INDENTED.match(line):
+        elif INDENTED_COMMAND.match(line):
             yield _parse_command(line.strip())
         else:
             yield from inline_commands(line)
@@ -77,7 +82,7 @@ def _commands(text: str) -> Iterator[DocCommand]:
 
 def inline_commands(prose: str) -> list[DocCommand]:
     """Return the commands in backticks, which may span lines."""
-    return [DocCommand(" ".join(text.split())) for text in INLINE.findall(prose)]
+    return [DocCommand(" ".join(text.split())) for text in INLINE_COMMAND.findall(prose)]
 
 
 def _parse_command(line: str) -> DocCommand:
@@ -86,7 +91,7 @@ def _parse_command(line: str) -> DocCommand:
     return DocCommand(command.strip(), int(expected[1]) if expected else 0)
 
 
-def parse_yaml(text: str) -> Any:
+def _parse_yaml(text: str) -> Any:
     import yaml  # noqa: PLC0415 - only the tests of one page need it.
 
     return yaml.safe_load(text)
@@ -95,23 +100,23 @@ def parse_yaml(text: str) -> Any:
 def yaml_blocks(page: Path) -> list[Any]:
     """Parse the YAML blocks of a page."""
     return [
-        parse_yaml(block)
+        _parse_yaml(block)
         for block in re.findall(r"^```yaml\n(.*?)^```", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
     ]
 
 
-def scripts(node: object) -> Iterator[str]:
-    """Return the shell lines of a workflow or a job."""
+def _shell_lines(node: object) -> Iterator[str]:
+    """Yield the shell lines of a workflow or a job."""
     if isinstance(node, list):
         for item in node:
-            yield from scripts(item)
+            yield from _shell_lines(item)
     elif isinstance(node, dict):
         for key, value in node.items():
             if key in {"run", "script", "before_script", "after_script"}:
                 for lines in [value] if isinstance(value, str) else value:
                     yield from lines.splitlines()
             else:
-                yield from scripts(value)
+                yield from _shell_lines(value)
 
 
 def shell_split(text: str, folder: Path) -> list[str]:
@@ -120,40 +125,45 @@ def shell_split(text: str, folder: Path) -> list[str]:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout.split("\0")[:-1]
 
 
+# Making a command fast enough for CI.
+
+
 def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
-    name, *rest = words
-    if name in {"run", "explore"} and any(_is_application(word) for word in rest):
-        return ["validate", *filter(_is_application, rest)]
-    if name == "run" and "--simulate" not in rest:
-        is_simulated = not any(_experiment_contains(word, "command = ", SERVICE) for word in rest)
-        return [name, "--simulate", *rest] if is_simulated else ["validate", *rest]
-    if name == "compare" and _experiment_contains(rest[0], SERVICE):  # Several runs of servers: minutes.
-        return ["validate", *("--set" if word == "--vary" else word.partition(",")[0] for word in rest)]
+    name, *arguments = words
+    applications = [word for word in arguments if _is_application(word)] if name in {"run", "explore"} else []
+    if applications:
+        return ["validate", *applications]
+    if name == "run" and "--simulate" not in arguments:
+        needs_processes = any(_experiment_contains(word, "command = ", SERVICE_HEADER) for word in arguments)
+        return ["validate", *arguments] if needs_processes else ["run", "--simulate", *arguments]
+    if name == "compare" and _experiment_contains(arguments[0], SERVICE_HEADER):
+        # Several runs of servers take minutes. `--vary KEY=A,B` becomes `--set KEY=A`.
+        first_values = [word.partition(",")[0] for word in arguments]
+        return ["validate", *("--set" if word == "--vary" else word for word in first_values)]
     if name == "test":
-        return [name, "--print", *rest]
-    if "--save-baseline" in rest or "--baseline" in rest:  # Twenty runs. test_baseline.py tests both.
-        return ["validate", *(word for word in rest if not word.startswith("-"))]
-    return _short_search(words)
+        return ["test", "--print", *arguments]
+    if "--save-baseline" in arguments or "--baseline" in arguments:  # Twenty runs. test_baseline.py tests both.
+        return ["validate", *(word for word in arguments if not word.startswith("-"))]
+    return _shorten_search(words)
 
 
-def _short_search(words: list[str]) -> list[str]:
+def _shorten_search(words: list[str]) -> list[str]:
     """Return a search with few seeds or schedules, and any other command unchanged."""
-    name, *rest = words
+    name, *arguments = words
     limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--limit", "20")}
     if name not in limits:
         return words
-    option, few = limits[name]
-    if option in rest:
-        position = rest.index(option)
-        del rest[position : position + 2]  # The option and its value.
-    for number, word in enumerate(rest):
+
+    option, limit = limits[name]
+    if option in arguments:
+        position = arguments.index(option)
+        del arguments[position : position + 2]  # The option and its value.
+    for position, word in enumerate(arguments):
         if word == "--vary":  # Two values are enough for a comparison.
-            rest[number + 1] = ",".join(rest[number + 1].split(",")[:2])
-    return [name, option, few, *rest]
-
-
-SERVICE = "[system.service]"
+            values = arguments[position + 1].split(",")
+            arguments[position + 1] = ",".join(values[:2])
+    return [name, option, limit, *arguments]
 
 
 def _is_application(word: str) -> bool:
@@ -162,5 +172,5 @@ def _is_application(word: str) -> bool:
 
 def _experiment_contains(word: str, *parts: str) -> bool:
     """Return whether a word of a command names an experiment whose text has any of these parts."""
-    text = "" if word.startswith("-") else find(word).read_text(encoding="utf-8")
+    text = "" if word.startswith("-") else find_experiment(word).read_text(encoding="utf-8")
     return any(part in text for part in parts)

@@ -1,9 +1,7 @@
 """A `sitecustomize` that hides from chaosctl what Windows or macOS lacks.
 
-Other packages still see everything, because they really run on Linux.
-
-test_not_linux.py installs it. MODULES cannot be imported at all. ATTRIBUTES has, for other modules, a regular
-expression of the names to hide.
+test_not_linux.py installs it, and Python imports it at the start of each process. It replaces `__import__`, so that
+only the modules of chaosctl are affected. Other packages still see everything, because they really run on Linux.
 """
 
 import builtins
@@ -14,9 +12,9 @@ from types import ModuleType
 
 import trio  # noqa: F401 - it chooses its event loop by sys.platform.
 
-MODULES = {"fcntl", "grp", "posix", "pty", "pwd", "resource", "syslog", "termios", "tty"}
+MISSING_MODULES = {"fcntl", "grp", "posix", "pty", "pwd", "resource", "syslog", "termios", "tty"}
 
-ATTRIBUTES = {
+MISSING_ATTRIBUTES = {
     "os": r"fork.*|killpg|[gs]et(e?[ug]id|pgid|sid|loadavg)|sched_.*|wait(id|3|4)?|W[A-Z]+|uname|sysconf|pread|pwrite"
     r"|chown|nice|fdatasync|statvfs|pidfd_open|register_at_fork|O_(CLOEXEC|NO.*|PATH|TMPFILE|D?SYNC|DIRECT.*)",
     "signal": r"SIG(?!INT|TERM|ABRT|_DFL|_IGN).*|.etitimer|ITIMER_.*|alarm|pause|pthread_.*",
@@ -24,6 +22,7 @@ ATTRIBUTES = {
     "select": r"e?poll|PIPE_BUF",
     "time": r"clock_.*|CLOCK_.*|tzset",
 }
+"""For modules that exist everywhere, a regular expression of the names to hide."""
 
 real_import = builtins.__import__
 
@@ -33,13 +32,16 @@ def restricted_import(name, globals=None, *arguments, **options):  # noqa: A002 
     module = real_import(name, globals, *arguments, **options)
     if not (globals or {}).get("__name__", "").startswith("chaosctl"):
         return module
-    if name in MODULES:
+    if name in MISSING_MODULES:
         raise ModuleNotFoundError(name=name)
-    if name not in ATTRIBUTES:
+    if name not in MISSING_ATTRIBUTES:
         return module
-    reduced = ModuleType(name)
-    vars(reduced).update({key: value for key, value in vars(module).items() if not re.fullmatch(ATTRIBUTES[name], key)})
-    return reduced
+
+    reduced_module = ModuleType(name)
+    for attribute, value in vars(module).items():
+        if not re.fullmatch(MISSING_ATTRIBUTES[name], attribute):
+            vars(reduced_module)[attribute] = value
+    return reduced_module
 
 
 builtins.__import__ = restricted_import

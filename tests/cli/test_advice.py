@@ -1,6 +1,8 @@
 """No message advises an option that the command lacks.
 
-A message names the command before the option, or else every command that can print it has the option.
+The test searches all strings in the package for options, such as "Use --slowdown". If the string names a command
+before the option, as in "chaosctl run --slowdown", that command must have it. Otherwise every command that can print
+the string must have it.
 """
 
 import ast
@@ -8,21 +10,23 @@ import re
 from pathlib import Path
 
 import chaosctl
-from chaosctl.cli.help import COMMANDS, Commands
+from chaosctl.cli.help import COMMANDS, LazyCommandGroup
 
 PACKAGE = Path(chaosctl.__file__).parent
 
-OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
+OPTION_IN_TEXT = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
 
-COMMAND = re.compile(rf"chaosctl ({'|'.join(COMMANDS)})\b")
+COMMAND_IN_TEXT = re.compile(rf"chaosctl ({'|'.join(COMMANDS)})\b")
 
 COMMAND_FILES = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry in COMMANDS.items()}
 PRINTED_BY = COMMAND_FILES | {
     "cli/histories.py": "check",
-    "cli/history_models.py": "check",
+    "cli/history_inference.py": "check",
+    "cli/history_kinds.py": "check",
     "experiment/diagnostics.py": "run validate sweep explore compare",
     "experiment/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",
+    "experiment/nemesis.py": "test",
     "reports/baseline_text.py": "run report sweep",
     "reports/compare_text.py": "compare",
     "reports/explore_text.py": "explore",
@@ -33,11 +37,18 @@ PRINTED_BY = COMMAND_FILES | {
 }
 """The commands that print the messages of a file or folder. Any command may print the others."""
 
-OTHER_PROGRAMS = ("adapter/", "backends/", "experiment/examples.py", "linux/", "systems/", "pytest_plugin.py")
+FILES_WITH_FOREIGN_OPTIONS = (
+    "adapter/",
+    "backends/",
+    "experiment/examples.py",
+    "linux/",
+    "systems/",
+    "pytest_plugin.py",
+)
 """Their options belong to servers, example services, Docker and pytest."""
 
 
-def messages(node):
+def find_messages(node):
     """Yield the strings of several words below a node of the syntax tree, without docstrings."""
     is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
     if isinstance(node, ast.JoinedStr | ast.Constant):
@@ -46,7 +57,7 @@ def messages(node):
             yield literal
     elif not is_docstring:
         for child in ast.iter_child_nodes(node):
-            yield from messages(child)
+            yield from find_messages(child)
 
 
 def commands_that_print(file):
@@ -58,31 +69,31 @@ def commands_that_print(file):
 
 def options_of(command):
     options = {"--help"}
-    for parameter in Commands().get_command(None, command).params:
+    for parameter in LazyCommandGroup().get_command(None, command).params:
         options.update(parameter.opts, parameter.secondary_opts)
     return options
 
 
-def advice_in(file):
+def find_advised_options(file):
     """Yield each option in the messages of a file, with each command that must have it."""
     source = (PACKAGE / file).read_text("utf-8")
-    if file.startswith(OTHER_PROGRAMS) or not OPTION.search(source):
+    if file.startswith(FILES_WITH_FOREIGN_OPTIONS) or not OPTION_IN_TEXT.search(source):
         return
-    for message in messages(ast.parse(source)):
-        for option in OPTION.finditer(message):
-            named_before = COMMAND.findall(message[: option.start()])
-            commands = [named_before[-1]] if named_before else commands_that_print(file)
+    for message in find_messages(ast.parse(source)):
+        for option in OPTION_IN_TEXT.finditer(message):
+            preceding_commands = COMMAND_IN_TEXT.findall(message[: option.start()])
+            commands = [preceding_commands[-1]] if preceding_commands else commands_that_print(file)
             for command in commands:
                 yield option[0], command
 
 
 def test_the_search_finds_known_advice():
-    assert ("--slowdown", "run") in advice_in("verdict/machine.py")
+    assert ("--slowdown", "run") in find_advised_options("verdict/machine.py")
 
 
 def test_every_advised_option_exists():
     options = {command: options_of(command) for command in COMMANDS}
     for path in PACKAGE.rglob("*.py"):
         file = path.relative_to(PACKAGE).as_posix()
-        for option, command in advice_in(file):
+        for option, command in find_advised_options(file):
             assert option in options[command], f"{file} advises {option}, which `chaosctl {command}` lacks"

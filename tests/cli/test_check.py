@@ -10,6 +10,7 @@ operation is "r", "w" or "append".
 
 import json
 import tracemalloc
+from typing import NamedTuple
 
 import pytest
 from typer.testing import CliRunner
@@ -27,26 +28,46 @@ STALE_READ = """{:process 0 :type :invoke :f :write :value 1}
 """
 
 
+CURRENT_READ = """{:process 0 :type :invoke :f :write :value 1}
+{:process 0 :type :ok :f :write :value 1}
+{:process 1 :type :invoke :f :read :value nil}
+{:process 1 :type :ok :f :read :value 1}
+"""
+
+
+class Result(NamedTuple):
+    code: int
+    output: str
+
+
 @pytest.fixture
 def check(tmp_path):
-    """Run `chaosctl check` on a history, and return the exit code and the output."""
+    """Return a function that runs `chaosctl check` on the text of a history, with options."""
 
     def run(text, *options):
         path = tmp_path / "history.edn"
         path.write_text(text)
         result = CliRunner().invoke(app, ["check", str(path), *options])
         if isinstance(result.exception, BadInput):
-            return BAD_INPUT, str(result.exception)
-        return result.exit_code, result.output
+            return Result(BAD_INPUT, str(result.exception))
+        return Result(result.exit_code, result.output)
 
     return run
 
 
-def test_nonlinearizable_history_fails_with_evidence(check):
-    code, output = check(STALE_READ)
-    assert code == FAIL
-    assert output.startswith("FAIL    linearizable: process 1 read null, but 1 was already written.")
-    assert "process 0    write 1                  leaves 1" in output
+def json_history(*rows):
+    """Build a sequential history from rows such as `0 read null = 1`: process, operation, argument, result."""
+    lines = []
+    for row in rows:
+        request, _, result = row.partition(" = ")
+        process, f, argument = request.split(" ", 2)
+        if result in ("info", "fail"):
+            outcome, value = result, argument
+        else:
+            outcome, value = "ok", result or argument
+        lines.append(f'{{"process":{process},"type":"invoke","f":"{f}","value":{argument}}}')
+        lines.append(f'{{"process":{process},"type":"{outcome}","f":"{f}","value":{value}}}')
+    return "\n".join(lines)
 
 
 def edn_history(*calls):
@@ -58,8 +79,18 @@ def edn_history(*calls):
     return "".join(lines)
 
 
+# Verdicts and what is printed with them.
+
+
+def test_nonlinearizable_history_fails_with_evidence(check):
+    code, output = check(STALE_READ)
+    assert code == FAIL
+    assert output.startswith("FAIL    linearizable: process 1 read null, but 1 was already written.")
+    assert "process 0    write 1                  leaves 1" in output
+
+
 @pytest.mark.parametrize(
-    ("txns", "right", "wrong"),
+    ("txns", "anomaly", "other_anomaly"),
     [
         (["[:r 1 []] [:append 1 1]", "[:r 1 []] [:append 1 2]", "[:r 1 [1 2]]"], "lost update", "skew"),
         (["[:append 1 1]", "[:r 1 []] [:append 1 2]", "[:r 1 [1 2]]"], "lost update", "skew"),
@@ -69,10 +100,10 @@ def edn_history(*calls):
         (["[:w 1 1]", "[:w 1 2]"], "No transaction read", "same key"),
     ],
 )
-def test_anomalies_have_their_textbook_names(check, txns, right, wrong):
+def test_anomalies_have_their_textbook_names(check, txns, anomaly, other_anomaly):
     _, output = check(edn_history(*(("txn", f"[{txn}]", "ok") for txn in txns)), "--check", "serializable")
-    assert right in output
-    assert wrong not in output
+    assert anomaly in output
+    assert other_anomaly not in output
 
 
 @pytest.mark.parametrize(("outcome", "message"), [("ok", "lost element 2"), ("info", "Dirty read")])
@@ -84,7 +115,7 @@ def test_only_acknowledged_elements_count_as_lost(check, outcome, message):
 
 
 def test_linearizable_history_passes(check):
-    assert check(STALE_READ.replace(":value nil", ":value 1"))[0] == PASS
+    assert check(CURRENT_READ).code == PASS
 
 
 def test_register_can_have_an_initial_value(check):
@@ -92,27 +123,27 @@ def test_register_can_have_an_initial_value(check):
     code, output = check(read)
     assert code == FAIL
     assert "If it existed before the test, use --initial." in output
-    assert check(read, "--initial", "0")[0] == PASS
+    assert check(read, "--initial", "0").code == PASS
 
 
 def test_history_without_ok_is_unknown(check):
-    code, output = check(STALE_READ.replace(":ok", ":info"))
+    code, output = check(edn_history(("write", 1, "info"), ("read", "nil", "info")))
     assert (code, output.split()[0]) == (UNKNOWN, "UNKNOWN")
 
 
 def test_svg_shows_the_counterexample(check, tmp_path):
-    assert check(STALE_READ, "--svg", str(tmp_path / "why.svg"))[0] == FAIL
+    assert check(STALE_READ, "--svg", str(tmp_path / "why.svg")).code == FAIL
     assert (tmp_path / "why.svg").read_text().startswith("<svg ")
 
 
 def test_no_svg_without_a_counterexample(check, tmp_path):
-    code, output = check(STALE_READ.replace(":value nil", ":value 1"), "--svg", str(tmp_path / "why.svg"))
+    code, output = check(CURRENT_READ, "--svg", str(tmp_path / "why.svg"))
     assert (code, (tmp_path / "why.svg").exists()) == (PASS, False)
     assert "not written" in output
 
 
 def test_json_contains_the_counterexample(check):
-    document = json.loads(check(STALE_READ, "--json")[1])
+    document = json.loads(check(STALE_READ, "--json").output)
     assert document["model"] == "register"
     contradiction = document["checks"]["linearizable"]["contradiction"]
     assert (contradiction["stuck"], contradiction["until"]) == (2, 3)
@@ -134,27 +165,21 @@ def test_unsuitable_options_are_rejected(check, options, message):
     assert message in output
 
 
-def test_unknown_operations_suggest_a_model(check):
-    code, output = check(STALE_READ.replace(":write", ":transfer"))
+@pytest.mark.parametrize(
+    ("operation", "message"),
+    [
+        ("transfer", "Model bank needs transfer {from, to, amount} and read {account: balance}."),
+        ("increase", "no model has the operations increase, read. Nearest: "),
+    ],
+    ids=["wrong values", "unknown name"],
+)
+def test_operations_that_fit_no_model_get_a_suggestion(check, operation, message):
+    code, output = check(edn_history((operation, 1, "ok"), ("read", "nil", "ok")))
     assert code == BAD_INPUT
-    assert "Model bank needs transfer {from, to, amount} and read {account: balance}." in output
-    code, output = check(STALE_READ.replace(":write", ":increase"))
-    assert code == BAD_INPUT
-    assert "no model has the operations increase, read. Nearest: " in output
+    assert message in output
 
 
-def json_history(*rows):
-    """Build a sequential history from rows such as `0 read null = 1`: process, operation, argument, result."""
-    lines = []
-    for row in rows:
-        asked, _, answer = row.partition(" = ")
-        process, f, value = asked.split(" ", 2)
-        outcome = "ok"
-        if answer.startswith(("info", "fail")):
-            outcome, answer = answer, ""
-        for kind, shown in (("invoke", value), (outcome, answer or value)):
-            lines.append(f'{{"process":{process},"type":"{kind}","f":"{f}","value":{shown}}}')
-    return "\n".join(lines)
+# Each data type, with histories that must pass and histories that must not.
 
 
 @pytest.mark.parametrize(
@@ -191,11 +216,12 @@ def json_history(*rows):
     ],
 )
 def test_values_are_compared_exactly(check, rows, options, code):
-    assert check(json_history(*rows), *options)[0] == code
+    assert check(json_history(*rows), *options).code == code
 
 
-SET_FULL, COUNTER_SUMS = ["--check", "set-full"], ["--check", "counter-sums"]
-BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amount":5}']
+SET_FULL = ["--check", "set-full"]
+COUNTER_SUMS = ["--check", "counter-sums"]
+BANK_TRANSFER = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amount":5}']
 
 
 @pytest.mark.parametrize(
@@ -227,12 +253,12 @@ BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amoun
         (["0 echo 1 = true"], [], FAIL),
         (['0 echo "a" = {"echo":"a","msg_id":1}'], [], PASS),  # Maelstrom records the whole message.
         (['0 echo "a" = {"echo":"b","msg_id":1}'], [], FAIL),
-        ([*BANK, '1 read null = {"a":45,"b":55}'], [], PASS),
-        ([*BANK, '1 read null = {"a":45,"b":50}'], [], FAIL),
-        ([*BANK, '1 read null = {"a":-5,"b":105}'], [], FAIL),
-        ([*BANK, '1 read null = {"a":50,"b":50}'], [], FAIL),  # The transfer was acknowledged.
-        (BANK, [], UNKNOWN),
-        (BANK, ["--initial", '{"a":60,"b":50}'], FAIL),
+        ([*BANK_TRANSFER, '1 read null = {"a":45,"b":55}'], [], PASS),
+        ([*BANK_TRANSFER, '1 read null = {"a":45,"b":50}'], [], FAIL),
+        ([*BANK_TRANSFER, '1 read null = {"a":-5,"b":105}'], [], FAIL),
+        ([*BANK_TRANSFER, '1 read null = {"a":50,"b":50}'], [], FAIL),  # The transfer was acknowledged.
+        (BANK_TRANSFER, [], UNKNOWN),
+        (BANK_TRANSFER, ["--initial", '{"a":60,"b":50}'], FAIL),
         (['0 txn [["w","x",1],["w","y",1]]', '1 txn [["w","x",2]]'], [], UNKNOWN),
         (['0 txn [["w","x",1],["r","x",null]] = [["w","x",1],["r","x",1]]'], [], UNKNOWN),
         (['0 txn [["append","x",1]]', '1 txn [["append","x",2]]'], [], UNKNOWN),
@@ -241,50 +267,62 @@ BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amoun
     ],
 )
 def test_pass_requires_a_comparison(check, rows, options, code):
-    assert check(json_history(*rows), *options)[0] == code
+    assert check(json_history(*rows), *options).code == code
 
 
-OWNER_AWARE, REENTRANT = ["--model", "owner-aware-mutex"], ["--model", "reentrant-mutex"]
-HELD = '0 acquire 1 = {"client":"a","fence":2}'
-TAKEN = ["0 acquire null", "1 acquire null = fail"]
+OWNER_AWARE = ["--model", "owner-aware-mutex"]
+REENTRANT = ["--model", "reentrant-mutex"]
+ACQUIRED_BY_A = '0 acquire 1 = {"client":"a","fence":2}'
+HELD_BY_PROCESS_0 = ["0 acquire null", "1 acquire null = fail"]
 
 
 @pytest.mark.parametrize(
     ("rows", "options", "code"),
     [
-        ([*TAKEN, "1 release null", "1 acquire null"], OWNER_AWARE, FAIL),
-        ([*TAKEN, "0 release null", "1 acquire null"], OWNER_AWARE, PASS),
-        ([*TAKEN, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], OWNER_AWARE, FAIL),
-        ([*TAKEN, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], REENTRANT, PASS),
-        ([*TAKEN, "0 acquire null", "0 release null", "1 acquire null"], REENTRANT, FAIL),
-        ([HELD, '0 release 2 = {"client":"b"}'], [], FAIL),
-        ([HELD, '0 release 2 = {"client":"a"}', '1 acquire 3 = {"client":"b","fence":2}'], [], FAIL),
+        ([*HELD_BY_PROCESS_0, "1 release null", "1 acquire null"], OWNER_AWARE, FAIL),
+        ([*HELD_BY_PROCESS_0, "0 release null", "1 acquire null"], OWNER_AWARE, PASS),
+        (
+            [*HELD_BY_PROCESS_0, "0 acquire null", "0 release null", "0 release null", "1 acquire null"],
+            OWNER_AWARE,
+            FAIL,
+        ),
+        ([*HELD_BY_PROCESS_0, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], REENTRANT, PASS),
+        ([*HELD_BY_PROCESS_0, "0 acquire null", "0 release null", "1 acquire null"], REENTRANT, FAIL),
+        ([ACQUIRED_BY_A, '0 release 2 = {"client":"b"}'], [], FAIL),
+        (['0 acquire null = {"client":0}', '1 release null = {"client":1}'], [], FAIL),  # 0 is a name like any other.
+        ([ACQUIRED_BY_A, '0 release 2 = {"client":"a"}', '1 acquire 3 = {"client":"b","fence":2}'], [], FAIL),
     ],
 )
 def test_only_the_owner_of_a_lock_releases_it(check, rows, options, code):
-    assert check(json_history(*rows), *options)[0] == code
+    assert check(json_history(*rows), *options).code == code
 
 
-READ = '{} txn [["r","x",null],["r","y",null]] = [["r","x",{}],["r","y",{}]]'
-"""A read of both keys. `format` takes the process, and the values of x and y."""
+# Transactions.
+
+
+def read_both(process, *, x, y):
+    """Return the row of a transaction that reads the keys x and y."""
+    return f'{process} txn [["r","x",null],["r","y",null]] = {json.dumps([["r", "x", x], ["r", "y", y]])}'
+
+
 TWO_WRITES = ['0 txn [["w","x",1]]', '1 txn [["w","y",1]]']
 
 
 @pytest.mark.parametrize(
     ("rows", "code"),
     [
-        ([*TWO_WRITES, READ.format(0, 1, "null"), READ.format(1, "null", 1)], FAIL),
-        ([*TWO_WRITES, READ.format(0, 1, "null"), READ.format(1, 1, 1)], PASS),
-        ([*TWO_WRITES, READ.format(0, 1, 1), READ.format(1, 1, 1)], UNKNOWN),
+        ([*TWO_WRITES, read_both(0, x=1, y=None), read_both(1, x=None, y=1)], FAIL),
+        ([*TWO_WRITES, read_both(0, x=1, y=None), read_both(1, x=1, y=1)], PASS),
+        ([*TWO_WRITES, read_both(0, x=1, y=1), read_both(1, x=1, y=1)], UNKNOWN),
     ],
 )
 def test_long_fork_is_detected(check, rows, code):
-    assert check(json_history(*rows), "--check", "long-fork")[0] == code
+    assert check(json_history(*rows), "--check", "long-fork").code == code
 
 
 def test_register_transactions_default_to_strict_serializability(check):
-    assert "FAIL    strict-serializable" in check(json_history(*TWO_WRITES, READ.format(0, 1, "null")))[1]
-    assert check(json_history(*TWO_WRITES, READ.format(0, 1, 1)))[0] == PASS
+    assert "FAIL    strict-serializable" in check(json_history(*TWO_WRITES, read_both(0, x=1, y=None))).output
+    assert check(json_history(*TWO_WRITES, read_both(0, x=1, y=1))).code == PASS
 
 
 @pytest.mark.parametrize("level", ["serializable", "snapshot-isolation", "strict-serializable"])
@@ -292,26 +330,34 @@ def test_transactions_may_read_preexisting_values(check, level):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
     read = '1 txn [["r","x",null]] = [["r","x",{}]]'
     options = ["--model", "rw-register", "--check", level, "--initial", "5"]
-    assert check(json_history(write, read.format(6)), *options)[0] == PASS
-    assert check(json_history(write, read.format("null")), *options)[0] == FAIL
-    assert check(json_history(write, read.format(7)), *options)[0] == FAIL
+    assert check(json_history(write, read.format(6)), *options).code == PASS
+    assert check(json_history(write, read.format("null")), *options).code == FAIL
+    assert check(json_history(write, read.format(7)), *options).code == FAIL
+
+
+@pytest.mark.parametrize("level", ["serializable", "snapshot-isolation", "strict-serializable"])
+def test_appends_extend_a_preexisting_list(check, level):
     append = '0 txn [["append","x",1]]'
+    read = '1 txn [["r","x",null]] = [["r","x",{}]]'
     options = ["--check", level, "--initial", '{"x": [0]}']
-    assert check(json_history(append, read.format([0, 1])), *options)[0] == PASS
-    assert check(json_history(append, read.format([1])), *options)[0] == FAIL
+    assert check(json_history(append, read.format([0, 1])), *options).code == PASS
+    assert check(json_history(append, read.format([1])), *options).code == FAIL
 
 
 def test_set_check_takes_over_if_linearizable_gives_up(check, monkeypatch):
-    monkeypatch.setattr("chaosctl.checkers.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
+    monkeypatch.setattr("chaosctl.checkers.linearizability.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
     code, output = check(json_history("0 add 1", "0 add 2", "1 read null = [1]"))
     assert (code, output.split()[0]) == (FAIL, "UNKNOWN")
     assert "FAIL    set-full: 1 of 2 elements" in output
 
 
 def test_assumptions_are_reported(check):
-    output = check(json_history("0 write [1,2]", "0 read [1,null] = [1,2]"))[1]
+    output = check(json_history("0 write [1,2]", "0 read [1,null] = [1,2]")).output
     assert "Assumed: the model is register (change with --model);" in output
     assert "each value is [key, value] (change with --no-keyed)." in output
+
+
+def test_transactions_assume_that_unwritten_values_existed(check):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
     code, output = check(json_history(write, '1 txn [["r","x",null]] = [["r","x",6]]'))
     assert code == PASS
@@ -341,7 +387,7 @@ def test_list_append_uses_the_requested_isolation(check):
 
 
 def test_list_append_defaults_to_the_strongest_isolation(check):
-    assert check(WRITE_SKEW)[1].startswith("FAIL    strict-serializable: G2-item")
+    assert check(WRITE_SKEW).output.startswith("FAIL    strict-serializable: G2-item")
 
 
 def test_cycle_appears_in_svg_and_json(check, tmp_path):
@@ -369,8 +415,12 @@ def test_unsuitable_transaction_options_get_a_hint(check, options, message):
     assert message in output
 
 
+# Several files.
+
+
 def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
-    good, bad = tmp_path / "good.edn", tmp_path / "bad.edn"
+    good = tmp_path / "good.edn"
+    bad = tmp_path / "bad.edn"
     good.write_text(
         '{:type :invoke :f :send :process 0 :value ["k1" 7]}\n{:type :ok :f :send :process 0 :value 0}\n'
         '{:type :invoke :f :poll :process 1 :value {"k1" 0}}\n{:type :ok :f :poll :process 1 :value {"k1" [[0 7]]}}\n'
@@ -383,14 +433,16 @@ def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
 
 
 def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
+    writes = [f"{value % 5} write {value}" for value in range(400)]
+    history = json_history(*writes, f"0 read null = {len(writes) - 1}")
     files = [tmp_path / f"{number}.json" for number in range(6)]
     for file in files:
-        file.write_text(json_history(*(f"{number % 5} write {number}" for number in range(400)), "0 read null = 399"))
+        file.write_text(history)
 
     def check(*names):
         assert CliRunner().invoke(app, ["check", *map(str, names)]).exit_code == PASS
 
-    def peak(*names):
+    def measure_peak_bytes(*names):
         tracemalloc.start()
         check(*names)
         peak_bytes = tracemalloc.get_traced_memory()[1]
@@ -398,4 +450,4 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
         return peak_bytes
 
     check(files[0])  # Imports count once.
-    assert peak(*files) < 2 * peak(files[0])
+    assert measure_peak_bytes(*files) < 2 * measure_peak_bytes(files[0])

@@ -8,17 +8,32 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.errors import ExitCode
 
-GOOD = 'name = "good"\nduration = "500ms"\nseed = 1\nsystem.pattern = "single"\nworkload.rate = 30\n'
-BAD = GOOD.replace("good", "bad") + '[[expect.thresholds]]\nmetric = "latency-p50"\nmax = 0.001\n'
+PASSING_EXPERIMENT = """
+name = "good"
+duration = "500ms"
+seed = 1
+system.pattern = "single"
+workload.rate = 30
+"""
+
+FAILING_EXPERIMENT = """
+name = "bad"
+duration = "500ms"
+seed = 1
+system.pattern = "single"
+workload.rate = 30
+expect.thresholds = [{ metric = "latency-p50", max = 0.001 }]
+"""
 
 
 @pytest.fixture
-def command(tmp_path, monkeypatch):
+def run_chaosctl(tmp_path, monkeypatch):
     """Return a function that runs a command line beside good.toml and bad.toml, which misses a threshold."""
     monkeypatch.chdir(tmp_path)
-    Path("good.toml").write_text(GOOD)
-    Path("bad.toml").write_text(BAD)
+    Path("good.toml").write_text(PASSING_EXPERIMENT)
+    Path("bad.toml").write_text(FAILING_EXPERIMENT)
     return lambda words: CliRunner().invoke(app, words.split())
 
 
@@ -28,27 +43,30 @@ def is_red(junit_file):
     return root.get("failures") != "0" or root.get("errors") != "0"
 
 
-def test_junit_covers_exactly_the_last_command(command):
-    for files, fails, are_red in [
-        ("bad.toml good.toml", True, [True, False]),
-        ("good.toml", False, [False]),
-        ("good.toml missing.toml", True, [True]),
-    ]:
-        assert bool(command(f"run --simulate -q {files}").exit_code) == fails
-        for _ in range(2):  # `report` itself must not count as the last command.
-            junit_files = command("report --junit").stdout.split()
-            assert [is_red(file) for file in junit_files] == are_red
+def test_junit_covers_exactly_the_last_command(run_chaosctl):
+    def report_colours():
+        return ["red" if is_red(file) else "green" for file in run_chaosctl("report --junit").stdout.split()]
+
+    # Each report is written twice, because `report` itself must not count as the last command.
+    assert run_chaosctl("run --simulate -q bad.toml good.toml").exit_code != 0
+    assert report_colours() == report_colours() == ["red", "green"]
+
+    assert run_chaosctl("run --simulate -q good.toml").exit_code == 0
+    assert report_colours() == report_colours() == ["green"]
+
+    assert run_chaosctl("run --simulate -q good.toml missing.toml").exit_code != 0
+    assert report_colours() == report_colours() == ["red"]
 
 
-def test_check_prints_json_for_unreadable_inputs(command):
+def test_check_prints_json_for_unreadable_inputs(run_chaosctl):
     Path("torn.edn").write_text("{:process")
-    result = command("check --json torn.edn missing.edn no-run")
-    assert result.exception.exit_code == 2
+    result = run_chaosctl("check --json torn.edn missing.edn no-run")
+    assert result.exception.exit_code == ExitCode.BAD_INPUT
     assert [json.loads(line)["file"] for line in result.stdout.splitlines()] == ["torn.edn", "missing.edn", "no-run"]
 
 
-def test_junit_reports_an_invalid_experiment_in_a_fresh_checkout(command):
-    Path("typo.toml").write_text(GOOD.replace("single", "singel"))
-    assert command("run --simulate typo.toml").exit_code
-    [report] = map(ET.parse, command("report --junit").stdout.split())
+def test_junit_reports_an_invalid_experiment_in_a_fresh_checkout(run_chaosctl):
+    assert run_chaosctl("run --simulate good.toml --set system.pattern=singel").exit_code
+
+    [report] = map(ET.parse, run_chaosctl("report --junit").stdout.split())
     assert "singel" in report.findtext(".//error")

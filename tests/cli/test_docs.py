@@ -1,7 +1,8 @@
 """README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere.
 
-OUTPUTS are the results of commands that pages show (docs/write_tables.py). `written` is what the page says, and
-`today()` what the command prints now. Those with `rows` are tables. IS_FULL is true under `make conformance`.
+A page may show the output of a command, as text or as a table (docs/write_tables.py). Of such an output, `written` is
+what the page says, and `today()` is what the command prints now. `make conformance` sets IS_FULL, and then runs every
+command as written. CI shortens the slow ones.
 """
 
 import re
@@ -20,8 +21,8 @@ from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.history.search_documents import label_text
-from chaosctl.search.variants import variants
-from tests.cli.doc_commands import NOT_RUN, commands, fast_version, inline_commands, shell_split, yaml_blocks
+from chaosctl.search.variants import list_variants
+from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
@@ -34,13 +35,23 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
 ALL_PAGES = [ROOT / "README.md", *PAGES]
-NEEDS_SERVERS = ("message-transaction/redis-", "postgresql", "dual-write.toml", "outbox.toml")
+WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "dual-write.toml", "outbox.toml")
 OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
 TABLES = [output for output in OUTPUTS if output.rows]
 PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
-STALE = "python docs/write_tables.py brings the page up to date"
+FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
+"""The name and the content of a file that a page asks its reader to create."""
+HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
+
+
+ENGLISH_PAGE_COUNT = 11
+MAX_WORDS = 9_800
+"""The budget for all English pages together, so that a newcomer can read them in one sitting."""
+
+
+# Links, size and translation.
 
 
 @pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
@@ -58,12 +69,13 @@ def _anchors(page):
 
 
 def test_the_documentation_has_few_short_pages():
-    english = [page for page in PAGES if page.name != "results.zh.md"]
-    assert len(english) == 11
-    read = [page.read_text("utf-8") for page in english if page.name != "reference.md"]
+    english_pages = [page for page in PAGES if page.name != "results.zh.md"]
+    assert len(english_pages) == ENGLISH_PAGE_COUNT
+
     # Generated tables and the reference are looked up, not read.
-    texts = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in read]
-    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in texts) <= 9_800
+    texts = [page.read_text("utf-8") for page in english_pages if page.name != "reference.md"]
+    prose = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in texts]
+    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in prose) <= MAX_WORDS
 
 
 def test_claims_have_the_same_verdict_in_both_languages():
@@ -80,10 +92,13 @@ def _claims(page):
     return [line.split("|")[2].strip() for line in table if line.startswith("|")]
 
 
+# Outputs that the pages show.
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("output", PLAIN_OUTPUTS, ids=lambda output: output.command)
 def test_outputs_are_up_to_date(output):
-    assert list(output.written) == output.today(), STALE
+    assert list(output.written) == output.today(), HOW_TO_UPDATE
 
 
 @pytest.mark.scaled
@@ -91,18 +106,21 @@ def test_outputs_are_up_to_date(output):
 def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
     if IS_FULL:
-        assert list(table.written) == table.today(), STALE
+        assert list(table.written) == table.today(), HOW_TO_UPDATE
     compare = get_command(app).get_command(None, "compare")
     with compare.make_context("compare", write_tables.arguments(table.command)[1:]) as run:
-        columns = variants(run.params["experiments"], [], run.params["vary"] or [])
+        columns = list_variants(run.params["experiments"], [], run.params["vary"] or [])
     header, _, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.written)
-    assert header == ["", *(label_text(column.label, ", ") for column in columns)], STALE
-    assert [row[0] for row in rows] == [label for label, _ in table.rows], STALE
+    assert header == ["", *(label_text(column.label, ", ") for column in columns)], HOW_TO_UPDATE
+    assert [row[0] for row in rows] == [label for label, _ in table.rows], HOW_TO_UPDATE
     assert [row[0] for row in rows if set(row[1:]) == {"-"}] == [], "no column has a value in this row"
 
 
+# Commands and files that the pages show.
+
+
 @pytest.fixture
-def scratch(tmp_path, monkeypatch):
+def checkout(tmp_path, monkeypatch):
     """Return a temporary folder with the files of a clone, in which commands may write.
 
     It has a finished run to report, because CI only checks the experiments of real services.
@@ -116,33 +134,42 @@ def scratch(tmp_path, monkeypatch):
 
 @pytest.mark.scaled
 @pytest.mark.thorough
-@pytest.mark.parametrize("page", [page for page in PAGES if page.name != "extend.md"], ids=lambda page: page.name)
-def test_commands_exit_as_documented(page, scratch):
+@pytest.mark.parametrize(
+    "page",
+    [
+        pytest.param(page, id=page.name, marks=[pytest.mark.processes] if IS_FULL else [])
+        for page in PAGES
+        if page.name != "extend.md"
+    ],
+)
+def test_commands_exit_as_documented(page, checkout):
     """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
 
     Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
     """
+    for name, source in FILE_TO_SAVE.findall(page.read_text("utf-8")):
+        (checkout / name).write_text(source, "utf-8")
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
-    wrong = []
-    for shown in dict.fromkeys(commands(page)):
-        if shown.text in skipped or any(word in shown.text for word in NEEDS_SERVERS):
+    failures = []
+    for command in dict.fromkeys(find_commands(page)):
+        if command.text in skipped or any(word in command.text for word in WORDS_THAT_NEED_SERVERS):
             continue
-        program, *words = shell_split(shown.text, scratch)
+        program, *words = shell_split(command.text, checkout)
         if program == "cp":
             subprocess.run([program, *words], check=True)
             continue
-        assert program == "chaosctl", f"{shown.text}: run it here, or give the reason in NOT_RUN"
-        run = words if IS_FULL else fast_version(words)
-        result = CliRunner().invoke(app, run)
-        only_validates = run[0] == "validate" or "--print" in run
-        expected = 0 if only_validates else shown.code
+        assert program == "chaosctl", f"{command.text}: run it here, or give the reason in NOT_RUN"
+        arguments = words if IS_FULL else fast_version(words)
+        result = CliRunner().invoke(app, arguments)
+        only_validates = arguments[0] == "validate" or "--print" in arguments
+        expected = 0 if only_validates else command.exit_code
         if result.exit_code != expected:
-            wrong.append(f"{shown.text}: {result.exit_code}, not {shown.code}\n{result.output}")
-    assert wrong == []
+            failures.append(f"{command.text}: {result.exit_code}, not {command.exit_code}\n{result.output}")
+    assert failures == []
 
 
 def test_no_exemption_is_unused():
-    assert set(NOT_RUN) <= {shown.text for page in ALL_PAGES for shown in commands(page)}
+    assert set(NOT_RUN) <= {command.text for page in ALL_PAGES for command in find_commands(page)}
 
 
 @pytest.mark.parametrize("page", [ROOT / "README.md", DOCS / "your-service.md"], ids=lambda page: page.name)
@@ -162,7 +189,7 @@ def test_github_workflow_is_valid():
         assert all(re.fullmatch(r"actions/[\w-]+@v\d+", step["uses"]) for step in job["steps"] if "uses" in step)
 
 
-def test_gitlab_job_finds_its_junit_file(scratch):
+def test_gitlab_job_finds_its_junit_file(checkout):
     _, pipeline = yaml_blocks(DOCS / "ci.md")
     for job in pipeline.values():
         assert set(job) == {"image", "script", "after_script", "artifacts"}
@@ -171,23 +198,26 @@ def test_gitlab_job_finds_its_junit_file(scratch):
                 is_run = command.startswith("chaosctl run")  # Any run will do: a quick one.
                 words = ["run", "--simulate", "bully/leader-crash"] if is_run else shlex.split(command)[1:]
                 assert CliRunner().invoke(app, words).exit_code == 0
-        assert list(scratch.glob(job["artifacts"]["reports"]["junit"]))
+        assert list(checkout.glob(job["artifacts"]["reports"]["junit"]))
 
 
 @pytest.mark.scaled
 @pytest.mark.thorough
 def test_commands_in_descriptions_are_valid():
     """`make conformance` runs them, with one seed; CI sees that their options and files exist."""
-    files = {name: load_file(library.find(name), catalogue()).description for name in library.names()}
-    shown = {" ".join(each.words) for description in files.values() for each in inline_commands(description)}
-    assert len(shown) > 15
-    for text in sorted(shown):
+    command_texts = set()
+    for name in library.names():
+        description = load_file(library.find_experiment(name), catalogue()).description
+        command_texts.update(" ".join(command.words) for command in inline_commands(description))
+    assert len(command_texts) > 15, "the search must find the commands"
+
+    for text in sorted(command_texts):
         command, *words = shell_split(text, ROOT)[1:]
         if IS_FULL:
             assert CliRunner().invoke(app, fast_version([command, *words])).exit_code in {0, 1}, text
         parameters = get_command(app).get_command(None, command).params
-        known = {option for parameter in parameters for option in parameter.opts}
-        assert {word for word in words if word.startswith("--")} <= known, text
+        known_options = {option for parameter in parameters for option in parameter.opts}
+        assert {word for word in words if word.startswith("--")} <= known_options, text
         assert [word for word in words if word.endswith(".toml") and not (ROOT / word).is_file()] == [], text
 
 
@@ -207,8 +237,8 @@ def test_the_reference_is_up_to_date():
 
 
 def test_published_findings_name_their_source_and_a_control():
-    found = write_findings.findings()
-    assert all(re.search(r"\S https://\S+$", experiment.expect.source) for experiment in found.values())
-    assert {experiment.expect.control for experiment in found.values()} <= set(library.names()) - set(found)
+    findings = write_findings.findings()
+    assert all(re.search(r"\S https://\S+$", experiment.expect.source) for experiment in findings.values())
+    assert {experiment.expect.control for experiment in findings.values()} <= set(library.names()) - set(findings)
     table = write_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
-    assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) <= set(found), "make findings"
+    assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) <= set(findings), "make findings"

@@ -1,7 +1,7 @@
 """A user's own files work as docs/extend.md says, from a working directory that is not theirs.
 
 FILES are the code blocks of that page and of the reference, by the file name in their first comment. The main
-example is ids.py, a pattern that hands out IDs. BUGGY, as on the page, replies before it syncs. FIXED syncs
+example is ids.py, a pattern that hands out IDs. BUGGY_IDS, as on the page, replies before it syncs. FIXED_IDS syncs
 first.
 """
 
@@ -24,14 +24,14 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
 from chaosctl.search.dask_pool import DaskPool
-from chaosctl.search.trial import Trial, run_trial
+from chaosctl.search.seed_job import SeedJob, run_seed
 
 PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
 REFERENCE = (Path(__file__).parents[2] / "docs" / "reference.md").read_text(encoding="utf-8")
 FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE + REFERENCE, re.DOTALL))
-SYNC = "        await self.store.sync()\n"
-BUGGY = FILES["ids.py"]
-FIXED = BUGGY.replace(SYNC, "").replace("        await self.reply", f"{SYNC}        await self.reply")
+SYNC_LINE = "        await self.store.sync()\n"
+BUGGY_IDS = FILES["ids.py"]
+FIXED_IDS = BUGGY_IDS.replace(SYNC_LINE, "").replace("        await self.reply", f"{SYNC_LINE}        await self.reply")
 ON_PROCESSES = [pytest.mark.processes, pytest.mark.thorough]
 ALWAYS_UNSYNCED = {"disk.sync": "200ms"}  # A node gets a request every 60 ms, so every crash loses a write.
 
@@ -47,7 +47,7 @@ def repository(tmp_path, monkeypatch):
     return folder
 
 
-def command(line, exit_code=0):
+def run_chaosctl(line, *, exit_code=0):
     """Run a chaosctl command line, assert its exit code, and return its output."""
     result = CliRunner().invoke(app, shlex.split(line), catch_exceptions=False)
     assert result.exit_code == exit_code, result.output
@@ -67,26 +67,29 @@ def write_with_sibling(folder, code):
     (folder / "ids.py").write_text(f"from protocol import Counter, Pattern\n{name}{declaration}")
 
 
+# The examples of the page.
+
+
 @pytest.mark.processes
 @pytest.mark.thorough
 def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, monkeypatch):
     monkeypatch.chdir(repository)
     for line, exit_code in zip(re.findall(r"\n    chaosctl (.*)", PAGE), (1, 0, 0), strict=True):
-        command(line, exit_code)
+        run_chaosctl(line, exit_code=exit_code)
     [shrunk] = Path("results/ids/shrink").glob("*.toml")
-    command(f"run --simulate {shrunk}", 1)
+    run_chaosctl(f"run --simulate {shrunk}", exit_code=1)
     shutil.copy(shrunk, "shrunk.toml")
 
     monkeypatch.chdir(shutil.copytree(repository, repository.with_name("checkout")))
-    for code, exit_code in ((BUGGY, 1), (FIXED, 0)):  # The second sweep must not resume the first.
+    for code, exit_code in ((BUGGY_IDS, 1), (FIXED_IDS, 0)):  # The second sweep must not resume the first.
         write_with_sibling(Path(), code)
         for line in re.findall(r"- run: chaosctl (.*)", PAGE):
-            command(line, exit_code)
-        assert (chaosctl.run("shrunk.toml", simulate=True).verdict == "fail") == (code == BUGGY)
+            run_chaosctl(line, exit_code=exit_code)
+        assert (chaosctl.run("shrunk.toml", simulate=True).verdict == "fail") == (code == BUGGY_IDS)
 
 
-def test_python_examples(repository):
-    (repository / "ids.py").write_text(FIXED)
+def test_python_examples_pass_with_the_fixed_pattern(repository):
+    (repository / "ids.py").write_text(FIXED_IDS)
     examples = runpy.run_path(str(repository / "test_ids.py"))
     examples["test_ids_survive_a_crash"]()
     examples["test_a_stale_read_is_found"]()
@@ -99,13 +102,24 @@ def test_run_works_inside_an_event_loop(repository):
     assert trio.run(verdict) == asyncio.run(verdict()) == "fail"
 
 
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_real_processes_run_inside_an_event_loop(repository):
+    write_with_sibling(repository, FIXED_IDS)
+
+    async def run():
+        return chaosctl.run(repository / "ids.toml", results="results")
+
+    assert asyncio.run(run()).verdict != "fail"  # It may be unknown on a busy machine.
+
+
 def test_type_checkers_see_the_public_names():
     stub = ast.parse(Path(chaosctl.__file__).with_suffix(".pyi").read_text())
     names = {alias.name for node in stub.body if isinstance(node, ast.ImportFrom) for alias in node.names}
     assert names == {name for name in chaosctl.__all__ if hasattr(chaosctl, name)} == set(chaosctl.__all__)
 
 
-def test_fault_metric_and_workload_examples(repository):
+def test_own_fault_metric_and_workload_work_together(repository):
     result = simulate(repository / "own.toml")
     assert result.as_expected, result.why
     assert result.metrics.value("busiest_node.py") == pytest.approx(1 / 3, abs=0.1)
@@ -116,7 +130,7 @@ def test_fault_metric_and_workload_examples(repository):
 
 
 def test_check_example_sees_an_edit_of_an_imported_file(repository):
-    for code, verdict in ((BUGGY, "fail"), (FIXED, "pass")):
+    for code, verdict in ((BUGGY_IDS, "fail"), (FIXED_IDS, "pass")):
         write_with_sibling(repository, code.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
         assert simulate(repository / "ids.toml", ALWAYS_UNSYNCED).checks["ids_grow.py"].valid == verdict
 
@@ -128,7 +142,7 @@ def test_check_example_sees_an_edit_of_an_imported_file(repository):
         ("\n\nimport no_such_module", r"ids.py:3:1: ModuleNotFoundError"),
         ("raise SystemExit(0)", r"ids.py:1:1: SystemExit"),
         ("from chaosctl.patterns.raft import RAFT", "must have one Pattern"),
-        (BUGGY.replace('checks=("unique-ids"', 'checks=("uniqe-ids"'), 'Did you mean "unique-ids"'),
+        (BUGGY_IDS.replace('checks=("unique-ids"', 'checks=("uniqe-ids"'), 'Did you mean "unique-ids"'),
     ],
     ids=["syntax", "import", "exit", "no pattern", "unknown check"],
 )
@@ -138,7 +152,9 @@ def test_an_invalid_file_is_bad_input(repository, code, message):
         simulate(repository / "ids.toml")
 
 
-GOSSIP = """
+# A pattern that replicates in the background, and a workload for it.
+
+GOSSIP_PATTERN = """
 from chaosctl import Message, Pattern, Role
 
 class Add(Message): element: int
@@ -170,7 +186,7 @@ class Replica(Role):
 
 SET = Pattern("set", "Gossip", {"replica": Replica}, workloads=("g-set",), checks=("set-full",))
 """
-ADDS = """
+ADDS_WORKLOAD = """
 from chaosctl import Invocation, Outcome, Workload
 
 class Adds(Workload):
@@ -179,35 +195,35 @@ class Adds(Workload):
     def request(self, invocation): return {"type": invocation.f, "element": invocation.value}
     def outcome(self, invocation, reply): return Outcome("ok", reply.get("value", invocation.value))
 """
-FINAL_READS = textwrap.indent(re.findall(r"def final\(.*\n.*", REFERENCE)[0], "    ")
+FINAL_READS_METHOD = textwrap.indent(re.findall(r"def final\(.*\n.*", REFERENCE)[0], "    ")
 
 
 @pytest.mark.parametrize("workload", ["g-set", "adds.py"])
 def test_a_pattern_gets_time_to_replicate_in_the_background(repository, workload):
-    (repository / "adds.py").write_text(ADDS + FINAL_READS)
-    skips_a_node = GOSSIP.replace("in self.nodes", "in self.nodes[1:]")
-    for code, verdict in ((GOSSIP, "pass"), (skips_a_node, "fail")):
+    (repository / "adds.py").write_text(ADDS_WORKLOAD + FINAL_READS_METHOD)
+    skips_a_node = GOSSIP_PATTERN.replace("in self.nodes", "in self.nodes[1:]")
+    for code, verdict in ((GOSSIP_PATTERN, "pass"), (skips_a_node, "fail")):
         (repository / "ids.py").write_text(code)
         result = simulate(repository / "ids.toml", {"faults": [], "workload.kind": workload})
         assert result.verdict == verdict, result.why
 
 
 def test_a_workload_without_final_reads_is_told_to_add_them(repository):
-    (repository / "adds.py").write_text(ADDS)
-    (repository / "ids.py").write_text(GOSSIP)
+    (repository / "adds.py").write_text(ADDS_WORKLOAD)
+    (repository / "ids.py").write_text(GOSSIP_PATTERN)
     result = simulate(repository / "ids.toml", {"faults": [], "workload.kind": "adds.py"})
     assert result.verdict == "unknown"
     assert "In adds.py, let `final()` return" in result.why
 
 
 def test_spawning_a_coroutine_shows_the_line_and_the_right_call(repository):
-    (repository / "ids.py").write_text(GOSSIP.replace("self.gossip, peer", "self.gossip(peer)"))
+    (repository / "ids.py").write_text(GOSSIP_PATTERN.replace("self.gossip, peer", "self.gossip(peer)"))
     with pytest.raises(chaosctl.ChaosctlError, match=r"ids.py, line 14: TypeError: write spawn\(task, argument\)"):
         simulate(repository / "ids.toml")
 
 
-def test_node_fault_example(repository):
-    (repository / "ids.py").write_text(FIXED)
+def test_own_node_fault_pauses_its_node(repository):
+    (repository / "ids.py").write_text(FIXED_IDS)
     freeze = {"kind": "freeze.py", "target": "n1", "duration": "2s"}
     result = simulate(repository / "ids.toml", {"faults": [freeze]})
     assert result.verdict == "pass", result.why
@@ -223,6 +239,9 @@ def test_an_async_method_that_would_never_run_is_bad_input(repository, file, met
         simulate(repository / "own.toml")
 
 
+# Errors in the user's code.
+
+
 def plant_error(file, before):
     """Insert a division by zero, and return what a message must say about it."""
     head, statement, tail = file.read_text().partition(before)
@@ -232,7 +251,7 @@ def plant_error(file, before):
 
 @pytest.mark.parametrize("is_simulated", [True, pytest.param(False, marks=ON_PROCESSES)])
 def test_an_error_in_a_role_fails_the_run_with_its_line(repository, is_simulated):
-    write_with_sibling(repository, FIXED)
+    write_with_sibling(repository, FIXED_IDS)
     place = plant_error(repository / "protocol" / "roles.py", "self.last += 1")
     result = chaosctl.run(repository / "ids.toml", simulate=is_simulated, overrides={"recovery_timeout": "1s"})
     assert result.verdict == "fail"
@@ -250,45 +269,50 @@ def test_an_error_outside_of_nodes_shows_its_line(repository, file, statement):
         simulate(repository / "own.toml")
 
 
+# Which copy of the user's code runs.
+
+
 def test_a_run_folder_cannot_bring_code(repository):
     folder = simulate(repository / "own.toml", results="results").folder
-    command(f"check {folder}")
+    run_chaosctl(f"check {folder}")
     for name in ("own_keys.py", "corrupt.py", "busiest_node.py"):
         (folder / name).write_text("open('executed', 'w').close()")
     for options in ("--all", "--json", "--markdown", "--html --junit"):
-        command(f"report {folder} {options}")
+        run_chaosctl(f"report {folder} {options}")
     for name in ("check", "replay", "shrink"):
         with pytest.raises(chaosctl.BadInput, match="you have never run"):
-            command(f"{name} {folder}")
+            run_chaosctl(f"{name} {folder}")
     assert not Path("executed").exists()
 
 
 def test_experiments_in_one_command_keep_their_modules_apart(repository):
-    write_with_sibling(repository, BUGGY)
-    write_with_sibling(shutil.copytree(repository, Path("fixed")), FIXED)
-    command("run --simulate --seed 1 --set disk.sync=200ms repository/ids.toml fixed/ids.toml", 1)
+    write_with_sibling(repository, BUGGY_IDS)
+    write_with_sibling(shutil.copytree(repository, Path("fixed")), FIXED_IDS)
+    run_chaosctl("run --simulate --seed 1 --set disk.sync=200ms repository/ids.toml fixed/ids.toml", exit_code=1)
 
 
 @pytest.mark.processes
 @pytest.mark.conformance
 def test_a_baseline_guards_the_code_in_another_checkout(repository):
-    (repository / "ids.py").write_text(FIXED)
+    (repository / "ids.py").write_text(FIXED_IDS)
     (repository / "ids.toml").write_text('highlight = ["busiest_node.py"]\n' + FILES["ids.toml"])
-    command("report --save-baseline repository/ids.toml")
-    slower = FIXED.replace(SYNC, 3 * f"{SYNC}        await self.sleep(0.02)\n")
-    for name, code, exit_code in (("same", f"{FIXED}# A comment.", 0), ("slower", slower, 1)):
+    run_chaosctl("report --save-baseline repository/ids.toml")
+    slower = FIXED_IDS.replace(SYNC_LINE, 3 * f"{SYNC_LINE}        await self.sleep(0.02)\n")
+    for name, code, exit_code in (("same", f"{FIXED_IDS}# A comment.", 0), ("slower", slower, 1)):
         (shutil.copytree(repository, Path(name)) / "ids.py").write_text(code)
-        command(f"run --simulate --seed 1 --baseline {name}/ids.toml", exit_code)
+        run_chaosctl(f"run --simulate --seed 1 --baseline {name}/ids.toml", exit_code=exit_code)
 
 
 @pytest.mark.processes
 @pytest.mark.conformance
-def test_explore_and_compare(repository):
-    (repository / "ids.py").write_text(FIXED.replace('self.store.get("last", int, 0)', "0"))  # Only a crash shows it.
-    command("explore repository/ids.toml --set workload.rate=2 --set system.nodes=1", 1)
-    command(f"run --simulate {min(Path('results/ids/explore').glob('*.toml'))}", 1)
-    (repository / "ids.py").write_text(FIXED)
-    assert "busiest_node.py" in command("compare repository/own.toml repository/ids.toml --seeds 2 --json")
+def test_explore_and_compare_use_own_files(repository):
+    (repository / "ids.py").write_text(
+        FIXED_IDS.replace('self.store.get("last", int, 0)', "0")
+    )  # Only a crash shows it.
+    run_chaosctl("explore repository/ids.toml --set workload.rate=2 --set system.nodes=1", exit_code=1)
+    run_chaosctl(f"run --simulate {min(Path('results/ids/explore').glob('*.toml'))}", exit_code=1)
+    (repository / "ids.py").write_text(FIXED_IDS)
+    assert "busiest_node.py" in run_chaosctl("compare repository/own.toml repository/ids.toml --seeds 2 --json")
 
 
 @pytest.mark.processes
@@ -296,10 +320,10 @@ def test_explore_and_compare(repository):
 def test_dask_workers_need_no_files_and_keep_no_old_ones(repository):
     distributed = pytest.importorskip("distributed")
     with distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None) as cluster:
-        for code, verdict in ((BUGGY, "fail"), (FIXED, "pass")):
+        for code, verdict in ((BUGGY_IDS, "fail"), (FIXED_IDS, "pass")):
             write_with_sibling(repository, code)
             text = dump(load_file(repository / "ids.toml", catalogue(), ["disk.sync=200ms"]))
             hidden = repository.rename("hidden")
-            [(_, result)] = DaskPool(run_trial, cluster.scheduler_address).run([Trial(text, 1)])
+            [(_, result)] = DaskPool(run_seed, cluster.scheduler_address).run([SeedJob(text, 1)])
             assert result.verdict == verdict
             hidden.rename(repository)

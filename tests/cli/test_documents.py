@@ -12,10 +12,10 @@ from chaosctl.cli.help import COMMANDS
 from tests.conftest import SHORT_PAXOS
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs" / "commands.schema.json").read_text(encoding="utf-8"))
-REPORTS = {"run", "report", "test"}
+COMMANDS_WITH_REPORT = {"run", "report", "test"}
 """Commands that print a run's report, which report.schema.json describes."""
 
-WITHOUT_JSON = {"node"}
+COMMANDS_WITHOUT_JSON = {"node"}
 """It speaks Maelstrom's protocol on stdout."""
 
 
@@ -32,13 +32,14 @@ def run_json(tmp_path, monkeypatch):
     return invoke
 
 
-def schema_errors(name, document):
-    validator = jsonschema.Draft202012Validator({"$ref": f"#/$defs/{name}", "$defs": SCHEMA["$defs"]})
+def schema_errors(definition, document):
+    """Return how a document violates one of the definitions in the schema."""
+    validator = jsonschema.Draft202012Validator({"$ref": f"#/$defs/{definition}", "$defs": SCHEMA["$defs"]})
     return [f"{list(error.path)}: {error.message}" for error in validator.iter_errors(document)]
 
 
 @pytest.mark.parametrize(
-    ("name", "words"),
+    ("definition", "command"),
     [
         ("sweep", "sweep ask.toml --seeds 2 --workers 1 --json"),
         ("determinism", "sweep ask.toml --check-determinism --seeds 1 --json"),
@@ -50,15 +51,18 @@ def schema_errors(name, document):
         ("validate", "validate nothing-is-called-so.toml --json"),
     ],
 )
-def test_output_matches_the_schema(name, words, run_json):
-    assert schema_errors(name, run_json(*words.split())) == []
+def test_output_matches_the_schema(definition, command, run_json):
+    assert schema_errors(definition, run_json(*command.split())) == []
 
 
-def test_replay_shrink_and_check_match_the_schema(run_json):
+def test_replay_and_shrink_match_the_schema(run_json):
     run_json("run", "--simulate", "paxos/one-accepts", "--json")
     run = "paxos-one-accepts"
     assert schema_errors("replay", run_json("replay", run, "--json")) == []
     assert schema_errors("shrink", run_json("shrink", run, "--json")) == []
+
+
+def test_check_of_a_history_matches_the_schema(run_json):
     Path("h.edn").write_text(
         "{:process 0, :type :invoke, :f :write, :value 1}\n{:process 0, :type :ok, :f :write, :value 1}\n"
     )
@@ -68,20 +72,23 @@ def test_replay_shrink_and_check_match_the_schema(run_json):
 def test_baseline_comparison_matches_the_schema(run_json):
     CliRunner().invoke(app, ["report", "--save-baseline", "ask.toml"])
     file = Path("ask.baseline.json")
-    content = json.loads(file.read_text())
-    content["metrics"]["latency-p50/all"] = [value / 2 for value in content["metrics"]["latency-p50/all"]]
-    file.write_text(json.dumps(content))
+    baseline = json.loads(file.read_text())
+    latencies = baseline["metrics"]["latency-p50/all"]
+    baseline["metrics"]["latency-p50/all"] = [latency / 2 for latency in latencies]  # So that today is worse.
+    file.write_text(json.dumps(baseline))
+
     document = run_json("run", "--simulate", "ask.toml", "--baseline", "--json")
+
     assert document["baseline"]["worse"] == 1
     assert schema_errors("baseline", document) == []
 
 
 def test_schema_rejects_invalid_documents():
-    right = {"schema": 1, "files": ["x.toml"]}
-    assert schema_errors("new", right) == []
-    assert schema_errors("new", right | {"more": 1})
+    valid_document = {"schema": 1, "files": ["x.toml"]}
+    assert schema_errors("new", valid_document) == []
+    assert schema_errors("new", valid_document | {"more": 1})
     assert schema_errors("new", {"schema": 2, "files": ["x.toml"]})
 
 
 def test_every_command_has_a_schema_or_prints_a_report():
-    assert set(COMMANDS) - REPORTS - WITHOUT_JSON <= set(SCHEMA["$defs"])
+    assert set(COMMANDS) - COMMANDS_WITH_REPORT - COMMANDS_WITHOUT_JSON <= set(SCHEMA["$defs"])

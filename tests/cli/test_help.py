@@ -8,14 +8,18 @@ from chaosctl import __version__
 from chaosctl.cli.app import app
 from chaosctl.cli.help import COMMANDS
 
+TERMINAL_WIDTH = 80
+MAX_HELP_WORDS = 12
 
-def run(*words):
-    return CliRunner().invoke(app, words, env={"COLUMNS": "80"})
+
+def run_chaosctl(*words):
+    return CliRunner().invoke(app, words, env={"COLUMNS": str(TERMINAL_WIDTH)})
 
 
 def test_help_lists_every_command_except_node():
-    named = [line.split()[0] for line in run("--help").stdout.splitlines() if line.startswith("  ") and line.split()]
-    assert set(COMMANDS) - set(named) == {"node"}
+    lines = run_chaosctl("--help").stdout.splitlines()
+    first_words = {line.split()[0] for line in lines if line.startswith("  ") and line.strip()}
+    assert set(COMMANDS) - first_words == {"node"}
 
 
 @pytest.mark.parametrize("name", COMMANDS)
@@ -23,13 +27,13 @@ def test_options_have_short_help_and_a_metavar(name):
     command = get_command(app).get_command(None, name)
     for parameter in command.params:
         if parameter.param_type_name == "option":
-            assert 2 <= len(parameter.help.split()) <= 12, parameter.name
-    assert "<" not in run(name, "--help").stdout
+            assert 2 <= len(parameter.help.split()) <= MAX_HELP_WORDS, parameter.name
+    assert "<" not in run_chaosctl(name, "--help").stdout, "without a metavar, Typer shows the type, as in <str>"
 
 
 def test_help_fits_the_terminal():
-    assert max(map(len, run("--help").stdout.splitlines())) <= 80
+    assert max(map(len, run_chaosctl("--help").stdout.splitlines())) <= TERMINAL_WIDTH
 
 
 def test_the_version_is_shown():
-    assert run("--version").stdout == f"chaosctl {__version__}\n"
+    assert run_chaosctl("--version").stdout == f"chaosctl {__version__}\n"

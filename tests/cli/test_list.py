@@ -11,79 +11,86 @@ from typer.testing import CliRunner
 
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.listing import list_
+from chaosctl.errors import ExitCode
+
+TERMINAL_WIDTH = 80
+TERMINAL_HEIGHT = 24
+MIN_DESCRIPTION_CHARS = 20
 
 
-def run(*arguments, columns=80):
+def run_list(*arguments):
     """Run `chaosctl list` with these arguments, with its output piped."""
     app = typer.Typer()
     app.command()(list_)
-    return CliRunner().invoke(app, arguments, env={"COLUMNS": str(columns)})
+    return CliRunner().invoke(app, arguments, env={"COLUMNS": str(TERMINAL_WIDTH)})
 
 
-def entries(kind):
+def list_entries(kind):
     """Return the rows that `chaosctl list KIND --json` prints."""
-    return json.loads(run(kind, "--json").stdout)[kind]
+    return json.loads(run_list(kind, "--json").stdout)[kind]
 
 
 def test_whole_catalogue_is_listed():
-    known = catalogue()
-    listed = json.loads(run("--json").stdout)
+    names = catalogue()
+    document = json.loads(run_list("--json").stdout)
     for kind in ("patterns", "workloads", "faults", "checks"):
-        assert [row["name"] for row in listed[kind]] == list(getattr(known, kind))
-    assert {row["name"] for row in listed["metrics"]} == set(known.metrics())
+        assert [row["name"] for row in document[kind]] == list(getattr(names, kind))
+    assert {row["name"] for row in document["metrics"]} == set(names.metrics())
 
 
 @pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "checks", "metrics"])
 def test_every_name_has_a_description(kind):
-    for row in entries(kind):
-        assert len(row["text"]) >= 20, row["name"]
+    for row in list_entries(kind):
+        assert len(row["text"]) >= MIN_DESCRIPTION_CHARS, row["name"]
 
 
 def test_overview_fits_one_page():
-    lines = run().stdout.splitlines()
-    assert len(lines) <= 24
-    assert max(map(len, lines)) <= 80
+    lines = run_list().stdout.splitlines()
+    assert len(lines) <= TERMINAL_HEIGHT
+    assert max(map(len, lines)) <= TERMINAL_WIDTH
 
-    group_line = next(line for line in lines if "two-phase-commit," in line)
+
+def test_overview_shows_patterns_in_their_group():
+    group_line = next(line for line in run_list().stdout.splitlines() if "two-phase-commit," in line)
     assert group_line.split()[0] == "transactions"
 
 
 @pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "checks", "metrics"])
 def test_piped_lines_are_not_truncated(kind):
-    rows = list(json.loads(run(kind, "--json").stdout).values())[-1]
-    lines = run(kind).stdout.splitlines()
+    rows = list_entries(kind)
+    lines = run_list(kind).stdout.splitlines()
     names = [line[2:].split()[0] for line in lines[: len(rows)]]  # The first two columns may hold a star.
     assert names == [row["name"] for row in rows]
     assert not any(line.endswith("...") for line in lines)
 
 
 def test_lines_fit_the_terminal():
-    shown, terminal = os.openpty()
+    controller, terminal = os.openpty()
     command = [sys.executable, "-m", "chaosctl", "list", "faults"]
-    subprocess.run(command, stdout=terminal, env=os.environ | {"COLUMNS": "80"}, check=True)
-    lines = os.read(shown, 4096).decode().splitlines()
-    assert 60 < max(map(len, lines)) <= 80
+    subprocess.run(command, stdout=terminal, env=os.environ | {"COLUMNS": str(TERMINAL_WIDTH)}, check=True)
+    lines = os.read(controller, 4096).decode().splitlines()
+    assert 60 < max(map(len, lines)) <= TERMINAL_WIDTH
 
 
 def test_each_folder_has_a_starred_experiment():
-    assert "* raft-election/leader-crash " in run("experiments").stdout
+    assert "* raft-election/leader-crash " in run_list("experiments").stdout
 
 
 def test_page_of_a_name_shows_its_keys():
-    shown = run("faults", "crash").stdout
-    assert "restart_after  Time until the restart" in shown
-    assert "partition" not in shown
+    page = run_list("faults", "crash").stdout
+    assert "restart_after  Time until the restart" in page
+    assert "partition" not in page
 
 
 @pytest.mark.parametrize("kind", ["patterns", "workloads"])
 def test_every_option_has_a_description(kind):
-    for row in entries(kind):
+    for row in list_entries(kind):
         for name, option in row["options"].items():
             assert option["meaning"], f"{row['name']}: {name}"
 
 
 def test_pattern_lists_its_triggers():
-    (row,) = json.loads(run("patterns", "raft", "--json").stdout)["patterns"]
+    (row,) = json.loads(run_list("patterns", "raft", "--json").stdout)["patterns"]
     assert "request_vote" in row["when"]["message"]
     assert "became_leader" in row["when"]["event"]
     assert "voter.vote" in row["when"]["point"]
@@ -102,15 +109,18 @@ def test_pattern_lists_its_triggers():
     ],
 )
 def test_a_textbook_term_leads_to_its_experiment(term, experiment):
-    assert any(term in line and experiment in line for line in run().stdout.splitlines())
-    found = run(*term.lower().split()).stdout
-    assert experiment in found
-    assert "raft-election/" not in found
+    assert any(term in line and experiment in line for line in run_list().stdout.splitlines())
+    search_results = run_list(*term.lower().split()).stdout
+    assert experiment in search_results
+    assert "raft-election/" not in search_results
 
 
-def test_unknown_kind_or_name_is_rejected():
-    for word in ("fauls", "fault"):
-        error = run(word).exception
-        assert error.exit_code == 2
-        assert 'Did you mean "faults"?' in str(error)
-    assert "crash" in str(run("faults", "crahs").exception)
+@pytest.mark.parametrize("word", ["fauls", "fault"])
+def test_misspelt_kind_gets_a_suggestion(word):
+    error = run_list(word).exception
+    assert error.exit_code == ExitCode.BAD_INPUT
+    assert 'Did you mean "faults"?' in str(error)
+
+
+def test_misspelt_name_gets_a_suggestion():
+    assert "crash" in str(run_list("faults", "crahs").exception)

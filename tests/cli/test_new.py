@@ -14,7 +14,7 @@ from chaosctl.experiment.load import load_file
 
 
 @pytest.fixture
-def run(tmp_path, monkeypatch):
+def run_new(tmp_path, monkeypatch):
     """Return a function that runs `chaosctl new` in `tmp_path`."""
     monkeypatch.chdir(tmp_path)
     app = typer.Typer(pretty_exceptions_enable=False)
@@ -23,27 +23,30 @@ def run(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("pattern", catalogue().patterns)
-def test_the_file_validates_for_every_pattern(pattern, run):
-    assert run("my-split", "--pattern", pattern).exit_code == 0
+def test_the_file_validates_for_every_pattern(pattern, run_new):
+    assert run_new("my-split", "--pattern", pattern).exit_code == 0
     experiment = load_file("my-split.toml", catalogue())
     assert (experiment.name, experiment.system.pattern) == ("my-split", pattern)
 
 
 @pytest.mark.parametrize("pattern", catalogue().patterns)
-def test_every_option_in_the_file_may_be_uncommented(pattern, run, tmp_path):
-    run("x", "-p", pattern)
-    lines = (tmp_path / "x.toml").read_text().splitlines()
-    start = lines.index(next(line for line in lines if line.startswith("[system.options]")))
-    end = lines.index("", start)
-    lines[start + 1 : end] = [line.removeprefix("# ") for line in lines[start + 1 : end]]
-    (tmp_path / "x.toml").write_text("\n".join(lines))
-    options = load_file("x.toml", catalogue()).system.options
-    assert len(options) == end - start - 1
+def test_every_option_in_the_file_may_be_uncommented(pattern, run_new, tmp_path):
+    run_new("x", "-p", pattern)
+    file = tmp_path / "x.toml"
+    lines = file.read_text().splitlines()
+    header = next(index for index, line in enumerate(lines) if line.startswith("[system.options]"))
+    option_lines = range(header + 1, lines.index("", header))
+
+    for index in option_lines:
+        lines[index] = lines[index].removeprefix("# ")
+    file.write_text("\n".join(lines))
+
+    assert len(load_file(file, catalogue()).system.options) == len(option_lines)
 
 
-def test_existing_file_is_not_overwritten(run, tmp_path):
+def test_existing_file_is_not_overwritten(run_new, tmp_path):
     (tmp_path / "x.toml").write_text("mine")
-    result = run("x", "-p", "raft-election")
+    result = run_new("x", "-p", "raft-election")
     assert isinstance(result.exception, BadInput)
     assert (tmp_path / "x.toml").read_text() == "mine"
 
@@ -56,34 +59,34 @@ def test_existing_file_is_not_overwritten(run, tmp_path):
         ("no/such/folder/x", "raft-election", "no such folder: no/such/folder"),
     ],
 )
-def test_invalid_name_is_rejected(name, pattern, hint, run):
-    result = run(name, "-p", pattern)
+def test_invalid_name_is_rejected(name, pattern, hint, run_new):
+    result = run_new(name, "-p", pattern)
     assert isinstance(result.exception, BadInput)
     assert hint in str(result.exception)
 
 
 @pytest.mark.parametrize("example", ["service", "application", "pattern"])
-def test_an_example_has_a_program_and_valid_experiments(example, run, tmp_path):
-    experiments = re.findall(r"[\w-]+\.toml", run(example).stdout)
+def test_an_example_has_a_program_and_valid_experiments(example, run_new, tmp_path):
+    experiments = re.findall(r"[\w-]+\.toml", run_new(example).stdout)
     assert experiments
     assert list(tmp_path.glob("*.py"))
     for name in set(experiments):
         load_file(name, catalogue())
 
 
-def test_one_existing_file_prevents_the_whole_example(run, tmp_path):
+def test_one_existing_file_prevents_the_whole_example(run_new, tmp_path):
     (tmp_path / "majority.toml").write_text("mine")
-    assert isinstance(run("service").exception, BadInput)
+    assert isinstance(run_new("service").exception, BadInput)
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"majority.toml": "mine"}
 
 
-def test_a_misspelt_example_gets_a_suggestion(run):
-    assert 'Did you mean "service"' in str(run("servise").exception)
+def test_a_misspelt_example_gets_a_suggestion(run_new):
+    assert 'Did you mean "service"' in str(run_new("servise").exception)
 
 
 @pytest.mark.parametrize(("source", "code"), [("self.node_id", 1), ("self.nodes[-1]", 0)], ids=["bug", "fix"])
-def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, run, tmp_path):
-    run("pattern")
+def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, run_new, tmp_path):
+    run_new("pattern")
     program = tmp_path / "chain.py"
     program.write_text(program.read_text().replace("source = self.node_id", f"source = {source}"))
     result = CliRunner().invoke(app, ["run", "--simulate", "chain.toml"], catch_exceptions=False)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.errors import ExitCode
 from tests.runs.whole_program import Program
 
 pytestmark = pytest.mark.processes
@@ -32,4 +33,4 @@ def test_real_processes_are_refused_in_one_sentence(chaosctl, experiment):
     result = chaosctl("run", experiment)
     [sentence] = result.stderr.splitlines()
     assert sentence.startswith("Real processes need Linux")
-    assert (result.returncode, result.stdout) == (4, "")
+    assert (result.returncode, result.stdout) == (ExitCode.UNKNOWN, "")

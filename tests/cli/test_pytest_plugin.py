@@ -9,18 +9,33 @@ from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
-PASSES = """
+PASSING_EXPERIMENT = """
 name = "passes"
 duration = "200ms"
 grace = "50ms"
 seed = 3
-[system]
-pattern = "paxos"
-[workload]
-rate = 50
+system.pattern = "paxos"
+workload.rate = 50
 """
-FAILS = PASSES.replace("passes", "fails") + '[[expect.thresholds]]\nmetric = "latency-p50"\nmax = 0.001\n'
-COMMAND = 'name = "own"\nduration = "1s"\n[system]\ncommand = ["python3", "x.py"]\n[workload]\nkind = "echo"\n'
+
+FAILING_EXPERIMENT = """
+name = "fails"
+duration = "200ms"
+grace = "50ms"
+seed = 3
+system.pattern = "paxos"
+workload.rate = 50
+expect.thresholds = [{ metric = "latency-p50", max = 0.001 }]
+"""
+
+OWN_NODE_EXPERIMENT = """
+name = "own"
+duration = "1s"
+grace = "0s"
+system.command = ["python3", "x.py"]
+workload = { kind = "echo", rate = 20, timeout = "30s" }
+expect.checks = ["echo"]
+"""
 
 
 @pytest.fixture
@@ -39,16 +54,21 @@ def run_pytest(tmp_path):
 
 
 def test_each_seed_is_a_test_with_a_command_to_repeat_it(run_pytest, tmp_path):
-    files = {"passes.toml": PASSES, "fails.toml": FAILS, "own.toml": COMMAND, "pyproject.toml": "[project]\n"}
+    files = {
+        "passes.toml": PASSING_EXPERIMENT,
+        "fails.toml": FAILING_EXPERIMENT,
+        "own.toml": OWN_NODE_EXPERIMENT,
+        "pyproject.toml": "[project]\n",
+    }
     result = run_pytest(files, "--chaos", "--chaos-seeds", "2", "-rs", ".")
-    assert "4 failed, 2 passed" in result.stdout
+    assert "4 failed, 2 passed" in result.stdout  # own.toml fails too, because its program is missing.
     assert f"to repeat: chaosctl run --simulate --seed 1 {tmp_path}/fails.toml" in result.stdout
     assert "latency-p50" in result.stdout
     assert "no such file: x.py" in result.stdout
     assert "Traceback" not in result.stdout
 
 
-WRONG_ECHO = """
+WRONG_ECHO_NODE = """
 import json, sys
 for message in map(json.loads, sys.stdin):
     body = {"type": message["body"]["type"] + "_ok", "in_reply_to": message["body"]["msg_id"], "echo": "other"}
@@ -57,18 +77,18 @@ for message in map(json.loads, sys.stdin):
 
 
 def test_buggy_program_fails_and_its_results_are_not_collected(run_pytest):
-    own = 'grace = "0s"\n' + COMMAND + 'rate = 20\ntimeout = "30s"\n[expect]\nchecks = ["echo"]\n'
-    result = run_pytest({"own.toml": own, "x.py": WRONG_ECHO}, "--chaos")
-    assert result.returncode == 1
+    result = run_pytest({"own.toml": OWN_NODE_EXPERIMENT, "x.py": WRONG_ECHO_NODE}, "--chaos")
+    assert result.returncode == pytest.ExitCode.TESTS_FAILED
     assert "fail, expected pass" in result.stdout
     assert "1 test collected" in run_pytest({}, "--chaos", "--collect-only").stdout
 
 
 def test_invalid_file_is_a_collection_error(run_pytest):
-    result = run_pytest({"wrong.toml": PASSES.replace('"paxos"', '"paxoss"')}, "--chaos", "wrong.toml")
-    assert result.returncode == 2
+    misspelt_pattern = 'name = "wrong"\nduration = "1s"\nsystem.pattern = "paxoss"\n'
+    result = run_pytest({"wrong.toml": misspelt_pattern}, "--chaos", "wrong.toml")
+    assert result.returncode == pytest.ExitCode.INTERRUPTED
     assert 'Did you mean "paxos"' in result.stdout
 
 
 def test_without_the_option_nothing_is_collected(run_pytest):
-    assert "no tests ran" in run_pytest({"passes.toml": PASSES}, ".").stdout
+    assert "no tests ran" in run_pytest({"passes.toml": PASSING_EXPERIMENT}, ".").stdout

@@ -1,6 +1,8 @@
 """Each sentence of docs/results.md follows from its table, and the numbers agree with arithmetic.
 
-These tests only read the page. test_docs.py checks that its tables are what their commands print.
+These tests only read the page. test_docs.py checks that its tables are what their commands print. A table is found by
+a part of its command, such as "cap/{" for `chaosctl compare experiments/cap/{multi-paxos,...}.toml`. It has one column
+for each compared experiment. The times and counts that the tests calculate with are the settings of these experiments.
 """
 
 import re
@@ -11,7 +13,7 @@ import pytest
 PAGE = (Path(__file__).parents[2] / "docs" / "results.md").read_text("utf-8")
 
 
-def table(command: str) -> dict[str, list[float | str]]:
+def read_table(command: str) -> dict[str, list[float | str]]:
     """Return the rows of the first table after `command`, which is part of a command line on the page.
 
     The row `| latency | 7 ms | - |` becomes `{"latency": [7.0, "-"]}`.
@@ -39,7 +41,7 @@ STORES = ("multi-paxos", "quorum-register", "primary-backup", "single", "no-part
 
 def store_results(store: str) -> dict[str, float | str]:
     """Return the column of one store, by row label."""
-    return {label: cells[STORES.index(store)] for label, cells in table("cap/{").items()}
+    return {label: cells[STORES.index(store)] for label, cells in read_table("cap/{").items()}
 
 
 @pytest.mark.parametrize(
@@ -55,7 +57,7 @@ def test_consistent_stores_are_unavailable_on_a_side(store, majority_percent, mi
 
 
 def test_no_store_is_both_consistent_and_available():
-    assert len(table("cap/{")["verdict"]) == len(STORES)
+    assert len(read_table("cap/{")["verdict"]) == len(STORES)
     for store in ("no-partition", "eventual"):
         assert store_results(store)["verdict"] == "fail"
         assert store_results(store)["lost writes"] > 0
@@ -74,7 +76,7 @@ def test_replicas_need_ten_times_the_messages_and_answer_later():
 
 
 def test_a_majority_loses_nothing_and_equal_halves_stop():
-    rows = table("split-brain/{")
+    rows = read_table("split-brain/{")
     both_serve, minority_refuses, halves_refuse = rows["lost account entries"]
     assert both_serve > 0
     assert minority_refuses == halves_refuse == 0
@@ -82,7 +84,7 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
 
 
 def test_the_timeout_is_most_of_every_election():
-    rows = table("takeover/{")
+    rows = read_table("takeover/{")
     timeout_s = 0.2
     heartbeat_s = 0.02
     takeovers_s = rows["time until the next leader"]
@@ -95,7 +97,7 @@ def test_the_timeout_is_most_of_every_election():
 
 
 def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
-    rows = table("leader-workers/{")
+    rows = read_table("leader-workers/{")
     restart_s = 1.5
     manual_s = 0.8
     automatic_s = 0.25
@@ -115,22 +117,22 @@ def test_workers_help_until_the_leader_is_the_limit():
     worker_s_per_task = 0.02
     leader_s_per_task = 0.002
     limits = [min(workers / worker_s_per_task, 1 / leader_s_per_task) for workers in (2, 4, 16, 32)]
-    assert table("leader-workers/bottleneck")["operations per second"] == pytest.approx(limits, rel=0.03)
+    assert read_table("leader-workers/bottleneck")["operations per second"] == pytest.approx(limits, rel=0.03)
 
 
 def test_separate_services_limit_a_crash_and_replicas_replace_the_crashed_part():
-    rows = table("base/{together")
+    rows = read_table("base/{together")
     together, split, replicated = rows["availability during the fault"]
     assert 0 == together < split < replicated == 100
     assert rows["orders accepted during the fault"] == [0, 100, 100]
 
     _, split_messages, replicated_messages = rows["messages per operation"]
     assert replicated_messages > split_messages
-    assert table("base/{split")["availability without a storefront"] == pytest.approx([0, 50], abs=2)
+    assert read_table("base/{split")["availability without a storefront"] == pytest.approx([0, 50], abs=2)
 
 
 def test_every_transfer_depends_on_two_nodes():
-    rows = table("transfers/participant-crash")
+    rows = read_table("transfers/participant-crash")
     two_phase_commit, tcc, saga, message_transaction, outbox = rows["availability during the fault"]
 
     # The crashed node has 8 of the 30 accounts, and a quarter of the clients.
@@ -146,24 +148,24 @@ def test_every_transfer_depends_on_two_nodes():
 
 @pytest.mark.parametrize("cost", ["latency before, median", "disk syncs per transfer"])
 def test_an_outbox_costs_least(cost):
-    *others, outbox = table("transfers/participant-crash")[cost]
+    *others, outbox = read_table("transfers/participant-crash")[cost]
     assert outbox < min(others)
 
 
 def test_tcc_sends_as_many_messages_as_two_phase_commit():
-    rows = table("transfers/participant-crash")
+    rows = read_table("transfers/participant-crash")
     two_phase_commit, tcc, *_ = rows["messages per transfer"]
     assert tcc == pytest.approx(two_phase_commit, rel=0.05)
 
 
 def test_participants_are_in_doubt_until_the_coordinator_is_back():
-    rows = table("transactions/{")
+    rows = read_table("transactions/{")
     assert rows["longest time in doubt"] == pytest.approx([0.5, 0.5, 0, 0], abs=0.02)
     assert rows["availability without the coordinator"] == pytest.approx([0, 0, 0, 100 * 9 / 29], abs=6)
 
 
 def test_two_phase_commit_is_slow_with_contention():
-    rows = table("transfers/claim")
+    rows = read_table("transfers/claim")
     # Transfers are either spread over all accounts, or all use the same two hot accounts.
     spread, hot, outbox_spread, outbox_hot = rows["transfers per second"]
     assert 1 < outbox_spread / spread < 1.5
@@ -175,4 +177,4 @@ def test_two_phase_commit_is_slow_with_contention():
 
 
 def test_one_acceptance_chooses_no_value():
-    assert table("paxos/{")["verdict"] == ["fail", "pass"]
+    assert read_table("paxos/{")["verdict"] == ["fail", "pass"]

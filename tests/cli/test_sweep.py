@@ -14,25 +14,25 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
+from chaosctl.errors import BadInput, ExitCode
 from tests.conftest import EXPERIMENTS, HANG_TIMEOUT_S
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
-COMMAND = [sys.executable, "-m", "chaosctl", "sweep", str(EXPERIMENTS["paxos/lossy"]), "--workers", "2"]
+SWEEP_COMMAND = [sys.executable, "-m", "chaosctl", "sweep", str(EXPERIMENTS["paxos/lossy"]), "--workers", "2"]
 
 
-def run(*arguments, **options):
+def run_sweep(*arguments, **options):
     """Sweep paxos/lossy in a subprocess. `options` go to `subprocess.run`."""
     return subprocess.run(
-        [*COMMAND, *arguments], capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False, **options
+        [*SWEEP_COMMAND, *arguments], capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False, **options
     )
 
 
 def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     process = subprocess.Popen(
-        [*COMMAND, "--seeds", "5000", "--json"],
+        [*SWEEP_COMMAND, "--seeds", "5000", "--json"],
         cwd=tmp_path,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -40,22 +40,29 @@ def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
         start_new_session=True,
     )
     log = tmp_path / "results" / "paxos-lossy" / "sweep" / "seeds.jsonl"
-    wait_until(lambda: log.exists() and log.read_bytes().count(b"\n") >= 5)
+    min_finished_seeds = 4
+    wait_until(lambda: log.exists() and log.read_bytes().count(b"\n") > min_finished_seeds)
+
     os.killpg(process.pid, signal.SIGINT)
-    out, err = process.communicate(timeout=HANG_TIMEOUT_S)
-    first = json.loads(out)
-    assert (process.returncode, err) == (130, "")
-    assert first["is_interrupted"]
-    assert first["seeds"] >= 4
-    wait_until(lambda: not processes_in(process.pid))  # The fork server exits a moment later.
-    resumed = json.loads(run("--seeds", str(first["seeds"] + 3), "--json", cwd=tmp_path).stdout)
-    assert resumed["earlier"] + 3 >= resumed["seeds"] - 3
+    stdout, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
+
+    interrupted = json.loads(stdout)
+    assert (process.returncode, stderr) == (ExitCode.INTERRUPTED, "")
+    assert interrupted["is_interrupted"]
+    assert interrupted["seeds"] >= min_finished_seeds
+    wait_until(lambda: not list_processes_in(process.pid))  # The fork server exits a moment later.
+
+    new_seeds = 3
+    max_gaps = 3  # Workers finish out of order, so the interrupted sweep may have skipped some seeds.
+    resumed = json.loads(run_sweep("--seeds", str(interrupted["seeds"] + new_seeds), "--json", cwd=tmp_path).stdout)
+
+    assert resumed["seeds"] - resumed["earlier"] <= new_seeds + max_gaps
     assert resumed["earlier"] > 0
     assert not resumed["is_interrupted"]
 
 
 def test_output_starts_with_the_verdict(tmp_path):
-    result = run("--seeds", "3", cwd=tmp_path)
+    result = run_sweep("--seeds", "3", cwd=tmp_path)
     lines = result.stdout.splitlines()
     assert result.returncode == 0
     assert "PASS  paxos-lossy" in lines[0]
@@ -63,10 +70,10 @@ def test_output_starts_with_the_verdict(tmp_path):
     assert result.stderr == ""
 
 
-def test_progress_needs_a_terminal(tmp_path):
+def test_progress_appears_on_a_terminal(tmp_path):
     controller, terminal = pty.openpty()
     subprocess.run(
-        [*COMMAND, "--seeds", "12"],
+        [*SWEEP_COMMAND, "--seeds", "12"],
         cwd=tmp_path,
         stderr=terminal,
         capture_output=False,
@@ -91,10 +98,10 @@ def test_invalid_option_is_rejected(arguments, message):
 
 
 def test_determinism_check_reports_its_seed_count(tmp_path):
-    result = run("--seeds", "2", "--check-determinism", "--json", cwd=tmp_path)
+    result = run_sweep("--seeds", "2", "--check-determinism", "--json", cwd=tmp_path)
     assert result.returncode == 0
     assert json.loads(result.stdout) == {"schema": 1, "experiment": "paxos-lossy", "seeds": 2, "differ": []}
 
 
-def processes_in(group):
+def list_processes_in(group):
     return subprocess.run(["ps", "-o", "pid=", "-g", str(group)], capture_output=True, check=False).stdout.split()

@@ -18,7 +18,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import WORKLOADS
 from chaosctl.runner.plan import make_plan
 
-ANSWERS = {
+REPLY_BY_WORKLOAD = {
     "lin-kv": {"value": 1},
     "kafka": {"offset": 1, "msgs": {"k1": [[1, 1]]}, "offsets": {"k1": 1}},
 }
@@ -27,23 +27,34 @@ ANSWERS = {
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
-def experiment_for(*words):
-    """Return the experiment for these options, and its parsed TOML."""
-    result = CliRunner().invoke(app, ["test", "--print", "--bin", "./node.py", *words])
+def print_experiment(*options):
+    """Return the TOML that `chaosctl test --print` shows for these options."""
+    result = CliRunner().invoke(app, ["test", "--print", "--bin", "./node.py", *options])
     assert result.exit_code == 0, result.output
-    return load(result.output, catalogue()), tomllib.loads(result.output)
+    return result.output
+
+
+def load_experiment(*options):
+    return load(print_experiment(*options), catalogue())
+
+
+def load_table(*options):
+    """Return the printed experiment as plain TOML data, after checking that it is valid."""
+    text = print_experiment(*options)
+    load(text, catalogue())
+    return tomllib.loads(text)
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_every_workload_gives_a_valid_experiment(workload):
-    experiment, _ = experiment_for("-w", workload, "--nemesis", "partition,kill,pause")
+    experiment = load_experiment("-w", workload, "--nemesis", "partition,kill,pause")
     assert experiment.expect.checks
     assert experiment.system.node_names() == ["n1", "n2", "n3", "n4", "n5"]
 
 
 def test_options_have_maelstroms_meaning():
     words = "-w broadcast --node-count 3 --concurrency 2n --time-limit 20 --rate 100 --latency 50ms --topology tree4"
-    _, table = experiment_for(*words.split(), "--availability", "total", "--", "--fast")
+    table = load_table(*words.split(), "--availability", "total", "--", "--fast")
     assert table["system"] == {"command": ["./node.py", "--fast"], "nodes": ["n0", "n1", "n2"]}
     assert table["network"]["latency"] == {"distribution": "exponential", "mean": "50ms"}
     assert [rule["latency"]["mean"] for rule in table["network"]["links"]] == ["0s", "0s"]  # Clients are near.
@@ -55,14 +66,19 @@ def test_options_have_maelstroms_meaning():
 @pytest.mark.parametrize("workload", ["txn-list-append", "txn-rw-register"])
 def test_transaction_options_and_models_are_passed_on(workload):
     words = "--key-count 3 --max-txn-length 2 --max-writes-per-key 4 --consistency-models"
-    experiment, table = experiment_for("-w", workload, *words.split(), "read-committed, snapshot-isolation")
+    table = load_table("-w", workload, *words.split(), "read-committed, snapshot-isolation")
     assert table["workload"]["options"] == {"keys": 3, "longest": 2, "writes_per_key": 4}
-    assert experiment.expect.checks == ["read-committed", "snapshot-isolation"]
-    assert experiment_for("-w", workload)[0].expect.checks == ["strict-serializable"]
+    assert table["expect"]["checks"] == ["read-committed", "snapshot-isolation"]
+
+
+@pytest.mark.parametrize("workload", ["txn-list-append", "txn-rw-register"])
+def test_transactions_are_strict_serializable_by_default(workload):
+    assert load_experiment("-w", workload).expect.checks == ["strict-serializable"]
 
 
 def test_each_fault_has_its_own_window():
-    _, table = experiment_for("--nemesis", "partition,kill,pause", "--time-limit", "24")
+    # A pause, two kills and three partitions, each after a gap: twelve slots of 2 s. The kills are at 6 s and 10 s.
+    table = load_table("--nemesis", "partition,kill,pause", "--time-limit", "24")
     windows = [(fault["at"], fault.get("duration")) for fault in table["faults"] if fault["kind"] != "crash"]
     length = {"random": ["2.1s", "2.6s"]}
     assert windows == [(at, length) for at in ("2s", "14s", "18s", "22s")]
@@ -70,14 +86,16 @@ def test_each_fault_has_its_own_window():
 
 
 @pytest.mark.parametrize("nemesis", ["partition", "kill", "pause", "kill,partition"])
-@pytest.mark.parametrize("more", ["--time-limit 10", "--time-limit 100", "--time-limit 33 --nemesis-interval 3"])
-def test_last_fault_lasts_until_the_final_reads(nemesis, more):
-    experiment, _ = experiment_for("--nemesis", nemesis, *more.split())
-    last = max(experiment.faults, key=lambda fault: fault.at.low)
-    rounds = (experiment.duration - last.at.low) // last.every.low
-    held = last.restart_after if last.kind == "crash" else last.duration
-    assert last.target == "random"
-    assert last.at.low + rounds * last.every.low + held.low >= experiment.duration
+@pytest.mark.parametrize("timing", ["--time-limit 10", "--time-limit 100", "--time-limit 33 --nemesis-interval 3"])
+def test_last_fault_lasts_until_the_final_reads(nemesis, timing):
+    experiment = load_experiment("--nemesis", nemesis, *timing.split())
+
+    last_fault = max(experiment.faults, key=lambda fault: fault.at.low)
+    repetitions = (experiment.duration - last_fault.at.low) // last_fault.every.low
+    last_start_s = last_fault.at.low + repetitions * last_fault.every.low
+    length = last_fault.restart_after if last_fault.kind == "crash" else last_fault.duration
+    assert last_fault.target == "random"
+    assert last_start_s + length.low >= experiment.duration
     assert experiment.grace == 0
 
 
@@ -93,22 +111,24 @@ def test_last_fault_lasts_until_the_final_reads(nemesis, more):
     ],
 )
 def test_clients_retry_between_faults(words, timeout):
-    assert experiment_for(*words.split())[1]["workload"]["timeout"] == timeout
+    assert load_table(*words.split())["workload"]["timeout"] == timeout
 
 
 def test_default_load_has_conflicting_operations():
-    workload = experiment_for("--node-count", "3")[1]["workload"]
+    workload = load_table("--node-count", "3")["workload"]
     assert (workload["clients"], workload["rate"], workload["burst"]) == (6, 30.0, 3)
-    assert experiment_for("--node-count", "3", "--rate", "5")[1]["workload"]["burst"] == 1
+    assert load_table("--node-count", "3", "--rate", "5")["workload"]["burst"] == 1
 
 
 def test_kill_has_quick_restarts_and_a_long_outage():
-    experiment, _ = experiment_for("--nemesis", "kill", "--time-limit", "20")
+    # Two kills, each after a gap: four slots of 5 s. The window of "all-killed" is from 5 s to 10 s.
+    experiment = load_experiment("--nemesis", "kill", "--time-limit", "20")
     crashes = [fault for fault in experiment.faults if (fault.name or "").startswith("all-killed")]
     downtimes = [crash.restart_after for crash in crashes]
+
     assert [crash.at.low for crash in crashes] == [5, 5.25, 5.75, 6.75, 7.75]
     assert [downtime.high for downtime in downtimes] == [0.1, 0.1, 0.1, 0.1, 2.925]
-    assert downtimes[-1].low > 2.25
+    assert downtimes[-1].low > 10 - 7.75, "the outage must last beyond the end of the window"
 
 
 @pytest.mark.parametrize(
@@ -117,6 +137,7 @@ def test_kill_has_quick_restarts_and_a_long_outage():
         (["-w", "brodcast"], 'Did you mean "broadcast"'),
         (["--nemesis", "kil"], 'Did you mean "kill"'),
         (["--nemesis", "kill", "--nemesis-interval", "10", "--time-limit", "15"], "Use --time-limit 40"),
+        (["--nemesis", "kill", "--time-limit", "0"], "duration: must be more than 0"),
         (["--concurrency", "n2"], "--concurrency"),
         (["--latency", "fast"], "--latency"),
         (["--latency-dist", "zipf"], "--latency-dist"),
@@ -138,18 +159,18 @@ def test_invalid_options_are_rejected(words, message):
 
 @pytest.mark.parametrize(("workload", "operation"), [("lin-kv", "cas"), ("kafka", "commit_offsets")])
 def test_without_disables_an_operation(workload, operation):
-    def sent(*words):
-        experiment, _ = experiment_for("-w", workload, *words)
+    def sent_operations(*words):
+        experiment = load_experiment("-w", workload, *words)
         clients = make_plan(experiment, 1, None, load_workload).workload
         random = Random(1)
         operations = set()
         for _ in range(200):
             request = clients.next(0, random)
             operations.add(request.f)
-            clients.ended(request, clients.outcome(request, ANSWERS[workload]))
+            clients.observe(request, clients.outcome(request, REPLY_BY_WORKLOAD[workload]))
         return operations
 
-    assert sent() - sent("--without", operation) >= {operation}
+    assert sent_operations() - sent_operations("--without", operation) >= {operation}
 
 
 @pytest.mark.processes
@@ -159,8 +180,8 @@ def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
     settings = ["--settle", "500ms", "--bin", node, "--results", str(tmp_path)]
     result = CliRunner().invoke(app, ["test", *words.split(), *settings])
     assert result.exit_code == 1
-    kept = (tmp_path / "test-broadcast" / "latest" / "experiment.toml").read_text()
-    assert load(kept, catalogue()).system.command == [node]
+    recorded_text = (tmp_path / "test-broadcast" / "latest" / "experiment.toml").read_text()
+    assert load(recorded_text, catalogue()).system.command == [node]
 
 
 def test_test_count_stops_at_the_first_failure(tmp_path):
@@ -171,5 +192,5 @@ def test_test_count_stops_at_the_first_failure(tmp_path):
 
 
 def test_the_recovery_timeout_is_an_option():
-    experiment, _ = experiment_for("-w", "echo", "--recovery-timeout", "90")
+    experiment = load_experiment("-w", "echo", "--recovery-timeout", "90")
     assert experiment.recovery_timeout == 90

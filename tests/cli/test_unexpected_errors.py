@@ -1,7 +1,6 @@
 """Unexpected errors end with exit code 3 and a message, never with a traceback or exit code 1.
 
 Exit code 1 would tell CI that the system under test failed. 2 means bad input, and 4 an unknown verdict.
-SHORT_PAXOS is called "ask", and run folders are named by time and seed, so `ask/*Z-*` finds its run.
 """
 
 import errno
@@ -18,12 +17,13 @@ import trio
 
 from chaosctl import __main__ as entry_point
 from chaosctl import cli
-from chaosctl.errors import BadInput, RunError, explained
+from chaosctl.error_messages import converting_errors
+from chaosctl.errors import BadInput, ExitCode, RunError
 from chaosctl.node.messages import RUNNER
 from tests.conftest import SHORT_PAXOS
 from tests.logs import read_log, write_log
 
-PLANT_EXCEPTION = """from chaosctl.patterns.split_brain import Account
+BUGGY_TAKEOVER = """from chaosctl.patterns.split_brain import Account
 
 
 async def take_over(account, term):
@@ -32,20 +32,24 @@ async def take_over(account, term):
 
 Account.take_over = take_over
 """
+"""A `sitecustomize` that plants a bug in a built-in pattern. The bug is on line 5."""
+
+RUN_FOLDERS = "ask/*Z-*"
+"""Finds the runs of SHORT_PAXOS: it is called "ask", and run folders are named by time and seed."""
 
 
 @pytest.fixture
 def chaosctl(monkeypatch, capsys):
     """Run the program in this process as a shell does; returns exit code, stdout and stderr."""
 
-    before = signal.getsignal(signal.SIGINT)
+    sigint_handler = signal.getsignal(signal.SIGINT)
 
     def run(*arguments: object) -> tuple[object, str, str]:
         monkeypatch.setattr(sys, "argv", ["chaosctl", *map(str, arguments)])
-        with pytest.raises(SystemExit) as ended:
+        with pytest.raises(SystemExit) as exit_info:
             cli.main()
-        signal.signal(signal.SIGINT, before)  # A process that ends is left without a handler.
-        return ended.value.code, *capsys.readouterr()
+        signal.signal(signal.SIGINT, sigint_handler)  # A process that ends is left without a handler.
+        return exit_info.value.code, *capsys.readouterr()
 
     return run
 
@@ -77,9 +81,12 @@ def chaosctl(monkeypatch, capsys):
 )
 @pytest.mark.parametrize("grouped", [False, True], ids=["alone", "in-a-nursery"])
 def test_unexpected_error_exits_3_with_one_line(error, message, grouped, chaosctl, monkeypatch):
+    async def fail() -> None:
+        raise error
+
     async def fail_in_a_task() -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_fail, error)
+            nursery.start_soon(fail)
 
     def find_runs(*_arguments: object) -> None:
         if grouped:
@@ -88,14 +95,14 @@ def test_unexpected_error_exits_3_with_one_line(error, message, grouped, chaosct
 
     monkeypatch.setattr("chaosctl.cli.report.find_runs", find_runs)
     code, _, stderr = chaosctl("report")
-    assert code == 3
+    assert code == ExitCode.RUN_ERROR
     assert re.search(message, stderr)
     assert len(stderr.splitlines()) == 1
 
 
 def test_error_near_the_memory_limit_blames_memory(monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _kind: (2**20, 2**20))
-    with pytest.raises(RunError, match="Not enough memory"), explained():
+    with pytest.raises(RunError, match="Not enough memory"), converting_errors():
         raise ValueError("field 'target' is required for AnnAssign")  # Seen when memory ran out.
 
 
@@ -104,17 +111,13 @@ def test_error_in_the_error_handler_exits_3(monkeypatch, capsys):
         raise MemoryError
 
     monkeypatch.setattr(cli, "main", main)
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as exit_info:
         entry_point.main()
-    assert (ended.value.code, capsys.readouterr().err) == (3, "chaosctl had to stop: There is not enough memory.\n")
-
-
-async def _fail(error: Exception) -> None:
-    raise error
+    assert (exit_info.value.code, capsys.readouterr().err) == (3, "chaosctl had to stop: There is not enough memory.\n")
 
 
 def test_input_error_wins_in_an_exception_group():
-    with pytest.raises(BadInput), explained():
+    with pytest.raises(BadInput), converting_errors():
         raise ExceptionGroup("both", [KeyError("x"), BadInput("wrong")])
 
 
@@ -125,8 +128,8 @@ def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
     monkeypatch.setattr("chaosctl.runner.run.measure_all", measure_all)
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     code, _, stderr = chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
-    (run,) = tmp_path.glob("ask/*Z-*")
-    assert code == 3
+    (run,) = tmp_path.glob(RUN_FOLDERS)
+    assert code == ExitCode.RUN_ERROR
     assert f"the incomplete run is in {run}" in stderr
     assert "KeyError" in next(run.glob("chaosctl-traceback-*.txt")).read_text()
     assert json.loads((run / "run.json").read_text())["complete"]
@@ -137,14 +140,14 @@ def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
 def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     assert chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)[0] == 0
-    (run,) = tmp_path.glob("ask/*Z-*")
+    (run,) = tmp_path.glob(RUN_FOLDERS)
     too_deep = "[" * 2000 + "]" * 2000 + "\n"
     is_toml = file.endswith(".toml")
     (run / file).write_text(f"a = {too_deep}" if is_toml else too_deep)
     commands = {"check", "replay"} if is_toml else {"report"}
     for command in commands:
         code, _, stderr = chaosctl(command, run)
-        assert code == 2, command
+        assert code == ExitCode.BAD_INPUT, command
         assert file in stderr
 
 
@@ -152,13 +155,13 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
 def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
-    (file,) = tmp_path.glob("ask/*Z-*/events.jsonl.gz")
+    (file,) = tmp_path.glob(f"{RUN_FOLDERS}/events.jsonl.gz")
     lines = read_log(file).decode().splitlines()
     lines.append(json.dumps({"time": 1, "node": "n1", "role": RUNNER, "event": event, "fields": fields}))
     write_log(file, "\n".join([*lines, ""]).encode())
     for command in ("check", "report"):
         code, _, stderr = chaosctl(command, file.parent)
-        assert code == 2, command
+        assert code == ExitCode.BAD_INPUT, command
         assert f"events.jsonl.gz:{len(lines)}:" in stderr
         assert event in stderr
 
@@ -168,44 +171,46 @@ def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_p
 def test_open_file_limit_is_reported(files, nodes, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
 
-    def limit() -> None:
+    def limit_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
 
     command = [sys.executable, "-m", "chaosctl", "run", "ask.toml", "--set", f"system.nodes={nodes}", "--slowdown=1"]
-    result = subprocess.run(command, cwd=tmp_path, preexec_fn=limit, capture_output=True, text=True, check=False)
-    assert (result.returncode, result.stdout) == (3, "")
+    result = subprocess.run(
+        command, cwd=tmp_path, preexec_fn=limit_open_files, capture_output=True, text=True, check=False
+    )
+    assert (result.returncode, result.stdout) == (ExitCode.RUN_ERROR, "")
     assert result.stderr.startswith(f"Too many open files: {files} are allowed.")
 
 
 def test_closed_pipe_keeps_the_exit_code(tmp_path):
-    (tmp_path / "ask.toml").write_text(SHORT_PAXOS.replace('"pass"', '"fail"'))
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     reader, writer = os.pipe()
     os.close(reader)
-    command = [sys.executable, "-m", "chaosctl", "run", "--simulate", "ask.toml"]
+    command = [sys.executable, "-m", "chaosctl", "run", "--simulate", "ask.toml", "--set", "expect.verdict=fail"]
     result = subprocess.run(command, cwd=tmp_path, stdout=writer, stderr=subprocess.PIPE, text=True, check=False)
     os.close(writer)
-    assert (result.returncode, result.stderr) == (1, "")
+    assert (result.returncode, result.stderr) == (ExitCode.REGRESSED, "")
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
 def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
-    (tmp_path / "sitecustomize.py").write_text(PLANT_EXCEPTION)  # Every Python process of the run imports it first.
+    (tmp_path / "sitecustomize.py").write_text(BUGGY_TAKEOVER)  # Every Python process of the run imports it first.
     experiment = "split-brain/two-three-refuses"
     command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
     env = os.environ | {"PYTHONPATH": str(tmp_path), "COLUMNS": "1000"}
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert result.returncode == 4
+    assert result.returncode == ExitCode.UNKNOWN
     reason = " ".join(result.stdout.split())
     assert re.search(r"A bug in chaosctl ended n\d .*: ZeroDivisionError: .* \(.*sitecustomize.py, line 5\)", reason)
 
 
 @pytest.mark.processes
 def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
-    crashes = PLANT_EXCEPTION.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
-    (tmp_path / "sitecustomize.py").write_text(crashes)
+    out_of_threads = BUGGY_TAKEOVER.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
+    (tmp_path / "sitecustomize.py").write_text(out_of_threads)
     command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/two-three-refuses"]
     env = os.environ | {"PYTHONPATH": str(tmp_path)}
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert (result.returncode, result.stdout) == (3, "")
+    assert (result.returncode, result.stdout) == (ExitCode.RUN_ERROR, "")
     assert re.match(r"n\d ended: Too many processes for this user\. Stop some", result.stderr)

@@ -9,8 +9,9 @@ import typer
 from typer.testing import CliRunner
 
 from chaosctl.cli.validate import validate
+from chaosctl.errors import ExitCode
 
-GOOD = """\
+VALID_EXPERIMENT = """\
 name = "good"
 duration = "10s"
 [system]
@@ -23,53 +24,66 @@ restart_after = "1s"
 """
 
 
+EXPERIMENT_WITH_TWO_ERRORS = """\
+name = "bad"
+duration = "10s"
+[system]
+pattern = "raft-election"
+[[faults]]
+kind = "crahs"  # Line 6.
+target = "leader"
+at = "20s"  # Line 8: after the end.
+restart_after = "1s"
+"""
+
+
 @pytest.fixture
-def run(tmp_path, monkeypatch):
+def run_validate(tmp_path, monkeypatch):
     """Return a function that runs `chaosctl validate` beside good.toml and bad.toml, which has two errors."""
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "good.toml").write_text(GOOD)
-    (tmp_path / "bad.toml").write_text(GOOD.replace("crash", "crahs").replace("2s", "20s"))
+    (tmp_path / "good.toml").write_text(VALID_EXPERIMENT)
+    (tmp_path / "bad.toml").write_text(EXPERIMENT_WITH_TWO_ERRORS)
     app = typer.Typer()
     app.command()(validate)
     return lambda *arguments: CliRunner().invoke(app, arguments)
 
 
-def test_valid_file_is_drawn(run):
-    result = run("good.toml")
+def test_valid_file_is_drawn(run_validate):
+    result = run_validate("good.toml")
     assert result.exit_code == 0
     assert result.stdout.startswith("good.toml: valid")
     assert "crash: " in result.stdout
 
 
-def test_invalid_file_exits_2_with_errors_on_stderr(run):
-    result = run("bad.toml")
-    assert result.exit_code == 2
+def test_invalid_file_exits_2_with_errors_on_stderr(run_validate):
+    result = run_validate("bad.toml")
+    assert result.exit_code == ExitCode.BAD_INPUT
     assert result.stdout == ""
     assert "bad.toml:6:8: faults[0].kind" in result.stderr
     assert "bad.toml:8:6: faults[0].at" in result.stderr
 
 
-def test_all_files_are_checked(run):
-    result = run("bad.toml", "good.toml", "absent.toml")
-    assert result.exit_code == 2
+def test_all_files_are_checked(run_validate):
+    result = run_validate("bad.toml", "good.toml", "absent.toml")
+    assert result.exit_code == ExitCode.BAD_INPUT
     assert "good.toml: valid" in result.stdout
     assert "absent.toml: no such file" in result.stderr
 
 
-def test_override_can_fix_a_file(run):
-    assert run("bad.toml", "--set", "faults[0].kind=crash", "--set", "faults[0].at=2s").exit_code == 0
+def test_override_can_fix_a_file(run_validate):
+    assert run_validate("bad.toml", "--set", "faults[0].kind=crash", "--set", "faults[0].at=2s").exit_code == 0
 
 
-def test_override_can_break_a_file(run):
-    result = run("good.toml", "--set", "system.nodes=zero")
-    assert result.exit_code == 2
+def test_override_can_break_a_file(run_validate):
+    result = run_validate("good.toml", "--set", "system.nodes=zero")
+    assert result.exit_code == ExitCode.BAD_INPUT
     assert "--set system.nodes=zero: system.nodes: must be" in result.stderr
 
 
-def test_json_has_one_object_per_experiment(run):
-    result = run("good.toml", "bad.toml", "--json")
+def test_json_has_one_object_per_experiment(run_validate):
+    result = run_validate("good.toml", "bad.toml", "--json")
     good, bad = (json.loads(line) for line in result.stdout.splitlines())
-    assert result.exit_code == 2
+    assert result.exit_code == ExitCode.BAD_INPUT
     assert (good["valid"], bad["valid"]) == (True, False)
     assert [(diagnostic["path"], diagnostic["line"]) for diagnostic in bad["diagnostics"]] == [
         ("faults[0].kind", 6),
@@ -77,7 +91,7 @@ def test_json_has_one_object_per_experiment(run):
     ]
 
 
-@pytest.mark.usefixtures("run")
+@pytest.mark.usefixtures("run_validate")
 def test_validation_imports_only_what_it_needs():
     code = """
 import sys
@@ -89,5 +103,5 @@ others = {place.partition(":")[0] for place in PATTERNS.values()} - {"chaosctl.p
 print([name for name in sys.modules if name.partition(".")[0] in ("trio", "rich", "typer")])
 print(sorted(others & sys.modules.keys()))
 """
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["[]", "[]"]
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert result.stdout.split() == ["[]", "[]"]

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.adapter.servers import SERVERS
-from tests.cli.doc_commands import NOT_RUN, commands, fast_version
+from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands
 from tests.conftest import IS_FULL
 
 ROOT = Path(__file__).parents[2]
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.thorough, pytest.mark.processes]
 
 
 @pytest.fixture(scope="module")
-def installed(tmp_path_factory):
+def environment(tmp_path_factory):
     """Return a new environment with the wheel. It borrows our dependencies, so that nothing is downloaded."""
     folder = tmp_path_factory.mktemp("environment")
     venv.create(folder, symlinks=True)
@@ -37,33 +37,33 @@ def installed(tmp_path_factory):
 
 
 @pytest.fixture
-def chaosctl(installed, tmp_path, monkeypatch):
+def chaosctl(environment, tmp_path, monkeypatch):
     """Return a function that runs the installed command in an empty folder, without activating its environment."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONPATH", raising=False)
     return lambda *words: subprocess.run(
-        [installed / "bin/chaosctl", *words], capture_output=True, text=True, check=False
+        [environment / "bin/chaosctl", *words], capture_output=True, text=True, check=False
     )
 
 
 @pytest.mark.scaled
 def test_commands_of_the_readme_need_no_checkout(chaosctl):
     """CI only validates the experiments that need real time. `make conformance` runs them."""
-    if missing := SERVERS["postgresql"].missing() or SERVERS["redis"].missing():
-        pytest.skip(missing)
-    for shown in dict.fromkeys(commands(ROOT / "README.md")):
-        if shown.text in NOT_RUN:
+    if install_command := SERVERS["postgresql"].install_command() or SERVERS["redis"].install_command():
+        pytest.skip(install_command)
+    for command in dict.fromkeys(find_commands(ROOT / "README.md")):
+        if command.text in NOT_RUN:
             continue
-        words = shown.words[1:] if IS_FULL else fast_version(shown.words[1:])
+        words = command.words[1:] if IS_FULL else fast_version(command.words[1:])
         result = chaosctl(*words)
-        expected = 0 if words[0] == "validate" else shown.code
-        assert result.returncode == expected, f"{shown.text}\n{result.stdout}{result.stderr}"
+        expected = 0 if words[0] == "validate" else command.exit_code
+        assert result.returncode == expected, f"{command.text}\n{result.stdout}{result.stderr}"
 
 
 @pytest.mark.parametrize("is_active", [True, False])
-def test_the_application_gets_the_python_that_has_the_drivers(is_active, chaosctl, installed, monkeypatch):
+def test_the_application_gets_the_python_that_has_the_drivers(is_active, chaosctl, environment, monkeypatch):
     if is_active:
-        monkeypatch.setenv("PATH", str(installed / "bin"), prepend=os.pathsep)
+        monkeypatch.setenv("PATH", str(environment / "bin"), prepend=os.pathsep)
     chaosctl("new", "application")
     python, *_ = tomllib.loads(Path("outbox.toml").read_text())["system"]["services"]["api"]["start"]
-    assert python == ("python3" if is_active else str(installed / "bin/python"))
+    assert python == ("python3" if is_active else str(environment / "bin/python"))

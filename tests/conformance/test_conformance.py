@@ -35,7 +35,7 @@ def runtimes_of(name: str) -> list[str]:
 
 
 def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
-    if name in BUILT_IN and library.is_start(name):
+    if name in BUILT_IN and library.is_starting_point(name):
         return []
     return [pytest.mark.thorough if name in BUILT_IN - HEAVY and number % 3 == 0 else pytest.mark.conformance]
 

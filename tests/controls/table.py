@@ -20,10 +20,10 @@ RAFT_ELECTION = (
         (
             Edit(
                 "Voter.become_candidate",
-                "await self.tell_others(RequestVote(term=term, last_log=self.last_log))",
+                "await self.broadcast(RequestVote(term=term, last_log=self.last_log))",
                 """
                 await self.sync_vote()
-                await self.tell_others(RequestVote(term=term, last_log=self.last_log))
+                await self.broadcast(RequestVote(term=term, last_log=self.last_log))
                 """,
             ),
         ),
@@ -110,8 +110,8 @@ QUORUM_REGISTER = (
         (
             Edit(
                 "Replica.on_update",
-                "if update.timestamp > self.copy(update.key)[0]:",
-                "if update.timestamp >= self.copy(update.key)[0]:",
+                "if update.timestamp > self.local_copy(update.key).timestamp:",
+                "if update.timestamp >= self.local_copy(update.key).timestamp:",
             ),
         ),
     ),
@@ -121,9 +121,9 @@ QUORUM_REGISTER = (
         (
             Edit(
                 "Replica.begin_second_phase",
-                "timestamp, value = self.choose(round_)",
+                "timestamp, value = self.choose_copy(round_)",
                 """
-                timestamp, value = self.choose(round_)
+                timestamp, value = self.choose_copy(round_)
                 if isinstance(round_.request, Read) and {seen for seen, _ in round_.answers.values()} == {timestamp}:
                     del self.rounds[number]
                     await self.answer(round_, value)
@@ -132,9 +132,9 @@ QUORUM_REGISTER = (
             ),
             Edit(
                 "Replica.on_query",
-                "timestamp, value = self.copy(query.key)",
+                "timestamp, value = self.local_copy(query.key)",
                 """
-                timestamp, value = self.copy(query.key)
+                timestamp, value = self.local_copy(query.key)
                 await self.store.sync("query")
                 """,
             ),

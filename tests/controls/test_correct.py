@@ -6,8 +6,8 @@ An aimed schedule is an experiment that was written to expose one planted bug. W
 import pytest
 
 from tests.conftest import SHIPPED_PATTERNS
-from tests.mutants.hunt import aimed_texts
-from tests.mutants.mutant import failures
+from tests.mutants.hunt import aimed_schedules
+from tests.mutants.mutant import failure_names
 
 MORE_SEEDS = {1, 2, 3}
 """Seeds to run in addition to the one in the file."""
@@ -17,9 +17,9 @@ MORE_SEEDS = {1, 2, 3}
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_correct_pattern_passes_aimed_schedules(pattern, simulate):
     false_alarms = {}
-    for text in aimed_texts(pattern):
+    for text in aimed_schedules(pattern):
         run = simulate(text)
-        if failures(run.finished.verdict):
+        if failure_names(run.finished.verdict):
             false_alarms[run.finished.plan.experiment.name] = run.why
         for seed in sorted(MORE_SEEDS - {run.finished.plan.seed}):  # A file's thresholds are for its own seed.
             run = simulate(text, seed)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from chaosctl.search.trial import Trial, run_trial
+from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.controls.table import CONTROLS
-from tests.mutants.hunt import SOAKS, aimed_texts
-from tests.mutants.mutant import failures, installed
+from tests.mutants.hunt import SOAKS, aimed_schedules
+from tests.mutants.mutant import failure_names, installed
 
 SEEDS = range(20)
 
@@ -16,9 +16,9 @@ every_control = pytest.mark.parametrize("control", CONTROLS, ids=str)
 @every_control
 def test_control_passes_every_schedule_that_is_aimed_at_its_pattern(control, simulate):
     with installed(control):
-        for text in aimed_texts(control.pattern):
+        for text in aimed_schedules(control.pattern):
             run = simulate(text)
-            assert not failures(run.finished.verdict), (run.finished.plan.experiment.name, run.why)
+            assert not failure_names(run.finished.verdict), (run.finished.plan.experiment.name, run.why)
 
 
 @pytest.mark.conformance
@@ -26,7 +26,7 @@ def test_control_passes_every_schedule_that_is_aimed_at_its_pattern(control, sim
 def test_control_passes_a_soak(control):
     text = (SOAKS / f"{control.pattern}.toml").read_text(encoding="utf-8")
     with installed(control):
-        results = [run_trial(Trial(text, seed, swarm=True)) for seed in SEEDS]
+        results = [run_seed(SeedJob(text, seed, swarm=True)) for seed in SEEDS]
     assert {result.verdict for result in results} <= {"pass", "unknown"}, [result.why for result in results]
     assert sum(result.verdict == "pass" for result in results) > len(SEEDS) / 2
 

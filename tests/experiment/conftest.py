@@ -1,4 +1,8 @@
-"""A small fake catalogue, so that the tests of loading do not depend on the built-in patterns and faults."""
+"""A small fake catalogue, so that the tests of loading do not depend on the built-in patterns and faults.
+
+It has two patterns: "toy-election", which has a leader and options, and "toy-consensus", which has two roles. Nothing
+here ever runs. The loader only reads the declarations, such as the handlers of a role to learn its message types.
+"""
 
 from typing import Literal
 
@@ -13,6 +17,16 @@ from chaosctl.node.pattern import Duration as Seconds
 from chaosctl.node.pattern import Options, Pattern
 from chaosctl.node.role import Role
 from chaosctl.workloads.workload import Options as WorkloadOptions
+
+MINIMAL_EXPERIMENT = """\
+name = "x"
+duration = "10s"
+[system]
+pattern = "toy-election"
+"""
+"""A valid file for this catalogue. It ends inside `[system]`."""
+
+# Messages, roles and options of the two patterns.
 
 
 class RequestVote(Message):
@@ -56,6 +70,9 @@ class RegisterOptions(WorkloadOptions):
     keys: int = 5
 
 
+# Faults, with only the keys that the tests need.
+
+
 class Crash(FaultTable):
     kind: Literal["crash"] = "crash"
     restart_after: Duration | None = None
@@ -69,7 +86,7 @@ class Partition(FaultTable):
     kind: Literal["partition"] = "partition"
     groups: list[list[str]] = []  # noqa: RUF012 - pydantic copies it.
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         return ()
 
 
@@ -83,9 +100,11 @@ class Loss(FaultTable):
     kind: Literal["loss"] = "loss"
     share: float = Field(ge=0, le=1)
 
-    def may_affect(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[str, ...]:
         return ()
 
+
+# The catalogue.
 
 PATTERNS = {
     "toy-election": Pattern(
@@ -107,10 +126,14 @@ PATTERNS = {
     ),
 }
 FAULTS = {"crash": Crash, "partition": Partition, "delay": Delay, "loss": Loss}
-OPERATIONS = {"leadership": ("who-leads",), "register": ("read", "write", "cas")}
-METRICS = {"availability": ("phase", "side", "f", "node"), "longest-unavailability": ("phase",), "elections": ()}
+OPERATIONS_BY_WORKLOAD = {"leadership": ("who-leads",), "register": ("read", "write", "cas")}
+DIMENSIONS_BY_METRIC = {
+    "availability": ("phase", "side", "f", "node"),
+    "longest-unavailability": ("phase",),
+    "elections": (),
+}
 
-UNITS = {"availability": "share", "longest-unavailability": "s", "elections": "elections"}
+UNIT_BY_METRIC = {"availability": "share", "longest-unavailability": "s", "elections": "elections"}
 
 
 @pytest.fixture(scope="session")
@@ -123,12 +146,12 @@ def catalogue() -> Catalogue:
         pattern=PATTERNS.__getitem__,
         faults=tuple(FAULTS),
         fault=FAULTS.__getitem__,
-        workloads=tuple(OPERATIONS),
+        workloads=tuple(OPERATIONS_BY_WORKLOAD),
         workload_options=lambda name: RegisterOptions if name == "register" else WorkloadOptions,
-        workload_operations=OPERATIONS.__getitem__,
+        workload_operations=OPERATIONS_BY_WORKLOAD.__getitem__,
         checks=("linearizable", "election-safety", "progress"),
-        metrics=lambda: METRICS,
-        metric_unit=UNITS.__getitem__,
+        metrics=lambda: DIMENSIONS_BY_METRIC,
+        metric_unit=UNIT_BY_METRIC.__getitem__,
         metric_needs=lambda _name: (),
         metric_types=lambda _name: (),
         workload_sends=lambda *_: True,

@@ -46,29 +46,41 @@ def test_a_stub_gets_faults_only_on_the_calls_to_it():
     names = {fault.name for fault in faults}
     assert {"reset-worker-to-bank", "flaky-from-bank"} <= names
     assert "reset-bank-to-db" not in names
-    assert not any(word in fault.target for fault in faults if fault.kind == "crash" for word in ("bank", "all"))
+    for crash in (fault for fault in faults if fault.kind == "crash"):
+        assert "bank" not in crash.target
+        assert "all" not in crash.target
 
 
 @pytest.mark.parametrize("table", ["system.service", "system.services.api"])
 @pytest.mark.parametrize(
-    ("operations", "checks"),
+    ("operations", "check"),
     [
         ('{ read.get = "/{key}", write.put = "/{key}/{value}" }', "linearizable"),
         ('{ enqueue.post = "/{value}", dequeue.post = "/" }', "single-delivery"),
         ('{ pay = { post = "/{id}", retries = 2 } }\n[expect.effects]\npaid.get = "/paid"', "effects"),
     ],
+    ids=["key-value", "queue", "own operations with effects"],
 )
-def test_both_forms_have_both_kinds_of_operations(table, operations, checks):
-    keys = 'start = ["api"]\nready = "http://{listen:80}"\nreplicas = 2\nsetup = [{ post = "/users" }]'
-    experiment = load(f'name = "mine"\n[{table}]\n{keys}\noperations = {operations}', catalogue())
-    assert checks in check_names(experiment, None)
+def test_operations_decide_the_checks_in_both_forms_of_a_service(table, operations, check):
+    text = f"""
+        name = "mine"
+        [{table}]
+        start = ["api"]
+        ready = "http://{{listen:80}}"
+        replicas = 2
+        setup = [{{ post = "/users" }}]
+        operations = {operations}
+    """
+    experiment = load(text, catalogue())
+
+    assert check in check_names(experiment, None)
     assert len(experiment.system.node_names()) == 2
     assert load(dump(experiment), catalogue()) == experiment
 
 
 def test_operations_that_nothing_judges_are_an_error():
     with pytest.raises(BadInput, match=re.escape("[expect.effects]")):
-        load(SHOP.read_text().partition("[expect")[0], catalogue())
+        load_file(SHOP, catalogue(), ["expect={}"])
 
 
 def test_placeholders_name_the_ports_of_the_servers():
@@ -76,33 +88,33 @@ def test_placeholders_name_the_ports_of_the_servers():
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "message"),
+    ("override", "message"),
     [
-        ("{db:5432}", "{db:5433}", "write {db:5432}"),
-        ("{broker:6379}", "{brokr:6379}", 'Did you mean "broker:6379"'),
-        ('"postgresql" }', '"postgres" }', 'Did you mean "postgresql"'),
-        ('"redis" }', '"redis", replicas = 2 }', "cannot stand beside `kind`"),
-        ('"redis" }', '"mariadb" }', "needs `service`"),
-        ("retries", "retrys", 'Did you mean "retries"'),
-        ('"{id}"', '"1"', "has no ID"),
-        ("ready =", "# ready =", "needs `ready`"),
-        ("[expect.pending]", '[expect.outcomes]\ndone = ["paymnt"]\n[expect.pending]', 'Did you mean "payment"'),
-        ("description", 'faults = [{ kind = "crash", target = "workr" }]\ndescription', 'Did you mean "worker"'),
-        ("description", 'faults = [{ kind = "loss", target = "db" }]\ndescription', "Use a reset"),
-        ("description", 'faults = [{ kind = "delay", target = "db" }]\ndescription', "needs `amount`"),
-        ("description", 'faults = [{ kind = "duplicate", from = "clients" }]\ndescription', "do them twice"),
+        ('system.environment.DATABASE="{db:5433}"', "write {db:5432}"),
+        ('system.environment.BROKER="{brokr:6379}"', 'Did you mean "broker:6379"'),
+        ("system.services.db.kind=postgres", 'Did you mean "postgresql"'),
+        ("system.services.broker.replicas=2", "cannot stand beside `kind`"),
+        ('system.services.second_db={ kind = "mariadb" }', "needs `service`"),
+        ("system.services.api.operations.order.retrys=1", 'Did you mean "retries"'),
+        ("system.services.api.headers={}", "has no ID"),
+        ('system.services.api={ start = ["api"], operations.order.post = "/{id}" }', "needs `ready`"),
+        ('expect.outcomes.done=["paymnt"]', 'Did you mean "payment"'),
+        ('faults=[{ kind = "crash", target = "workr" }]', 'Did you mean "worker"'),
+        ('faults=[{ kind = "loss", target = "db" }]', "Use a reset"),
+        ('faults=[{ kind = "delay", target = "db" }]', "needs `amount`"),
+        ('faults=[{ kind = "duplicate", from = "clients" }]', "do them twice"),
     ],
 )
-def test_an_error_says_what_to_write(old, new, message):
+def test_an_error_says_what_to_write(override, message):
     with pytest.raises(BadInput, match=re.escape(message)):
-        load(SHOP.read_text().replace(old, new), catalogue())
+        load_file(SHOP, catalogue(), [override])
 
 
 @pytest.mark.parametrize("value", ["1", "[]", "{}", "{ a = 1 }", "{ a = {} }"])
 def test_a_value_of_the_wrong_type_causes_no_traceback(value):
     service_keys = ("", ".db", ".db.kind", ".api.replicas", ".api.operations", ".api.start", ".api.once")
-    others = ("system.environment", "expect.effects", "expect.pending", "expect.outcomes", "workload")
-    for key in (*(f"system.services{key}" for key in service_keys), *others):
+    other_keys = ("system.environment", "expect.effects", "expect.pending", "expect.outcomes", "workload")
+    for key in (*(f"system.services{key}" for key in service_keys), *other_keys):
         with suppress(BadInput):
             load_file(SHOP, catalogue(), [f"{key}={value}"])
 
@@ -113,6 +125,6 @@ def test_a_missing_server_names_its_package(monkeypatch):
         load_plan(SHOP, seed=1, overrides=[], simulate=False)
 
 
-def test_an_application_cannot_be_explored():
+def test_an_application_cannot_be_simulated():
     with pytest.raises(BadInput, match="cannot be simulated"):
         load_plan(SHOP, seed=1, overrides=[], simulate=True)

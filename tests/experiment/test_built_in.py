@@ -1,20 +1,42 @@
 """The built-in experiments, loaded with the real catalogue."""
 
+from posixpath import dirname
+
+import pytest
+
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment import library
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
 
+MIN_DESCRIPTION_CHARS = 20
 
-def test_experiments_are_valid_described_and_round_trip():
-    built_in = {name: load_file(library.folder() / f"{name}.toml", catalogue()) for name in library.names()}
-    assert not [name for name, experiment in built_in.items() if len(experiment.description) <= 20]
-    assert not [name for name, experiment in built_in.items() if load(dump(experiment), catalogue()) != experiment]
-    systems = [experiment.system for experiment in built_in.values()]
+pytestmark = pytest.mark.xdist_group("built-in")  # So that one worker loads them, once.
+
+
+@pytest.fixture(scope="module")
+def experiments():
+    """Return all built-in experiments by name. Loading fails if one is invalid."""
+    return {name: load_file(library.folder() / f"{name}.toml", catalogue()) for name in library.names()}
+
+
+def test_every_experiment_has_a_description(experiments):
+    for name, experiment in experiments.items():
+        assert len(experiment.description) > MIN_DESCRIPTION_CHARS, name
+
+
+def test_every_experiment_is_the_same_after_dump_and_load(experiments):
+    for name, experiment in experiments.items():
+        assert load(dump(experiment), catalogue()) == experiment, name
+
+
+def test_every_pattern_and_system_has_an_experiment(experiments):
+    systems = [experiment.system for experiment in experiments.values()]
     assert {system.pattern for system in systems if system.pattern} == set(catalogue().patterns)
     assert {system.service.kind for system in systems if system.service} == set(catalogue().systems)
 
 
-def test_a_folder_has_one_experiment_to_start_with():
-    starts = [name.partition("/")[0] for name in library.names() if library.is_start(name)]
-    assert sorted(starts) == sorted({name.partition("/")[0] for name in library.names()})
+def test_every_folder_has_exactly_one_experiment_to_start_with():
+    all_folders = {dirname(name) for name in library.names()}
+    folders_of_starting_points = [dirname(name) for name in library.names() if library.is_starting_point(name)]
+    assert sorted(folders_of_starting_points) == sorted(all_folders)

@@ -6,20 +6,26 @@ from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 
-HEAD = 'name = "x"\nduration = "2s"\n[system]\ncommand = ["cat"]\nnodes = 3\n[workload]\nkind = "echo"\n[[faults]]\n'
+OWN_NODES = """
+name = "x"
+duration = "2s"
+system = { command = ["cat"], nodes = 3 }
+workload = { kind = "echo" }
+"""
 
 
 @pytest.mark.parametrize(
-    ("fault", "named"),
+    ("fault", "message"),
     [
-        ('kind = "clock"\ntarget = "n1"\nat = "1s"\noffset = "1s"', '"clock"'),
-        ('kind = "disk"\nmode = "full"\ntarget = "n1"\nat = "1s"', '"disk"'),
-        ('kind = "operator"\ntarget = "n1"\ncommand = "promote"\nat = "1s"', '"operator"'),
-        ('kind = "crash"\ntarget = "n1"\nat = "1s"\ndisk = "lose-tail"', '"lose-tail"'),
-        ('kind = "crash"\ntarget = "n1"\nwhen = { event = "decided" }', "report no events"),
-        ('kind = "crash"\ntarget = "leader"\nat = "1s"', '"leader"'),
+        ('{ kind = "clock", target = "n1", at = "1s", offset = "1s" }', '"clock"'),
+        ('{ kind = "disk", mode = "full", target = "n1", at = "1s" }', '"disk"'),
+        ('{ kind = "operator", target = "n1", command = "promote", at = "1s" }', '"operator"'),
+        ('{ kind = "crash", target = "n1", at = "1s", disk = "lose-tail" }', '"lose-tail"'),
+        ('{ kind = "crash", target = "n1", when = { event = "decided" } }', "report no events"),
+        ('{ kind = "crash", target = "leader", at = "1s" }', '"leader"'),
     ],
+    ids=["clock", "disk", "operator", "torn write", "event as trigger", "leader as target"],
 )
-def test_pattern_only_fault_is_rejected(fault, named):
-    with pytest.raises(BadInput, match=named):
-        load(HEAD + fault, catalogue())
+def test_pattern_only_fault_is_rejected(fault, message):
+    with pytest.raises(BadInput, match=message):
+        load(f"{OWN_NODES}faults = [{fault}]", catalogue())

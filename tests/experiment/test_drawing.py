@@ -8,11 +8,12 @@ import pytest
 
 from chaosctl.experiment.drawing import ASCII, draw_schedule, glyphs_for
 from chaosctl.experiment.load import load
+from tests.experiment.conftest import MINIMAL_EXPERIMENT
 
-HEAD = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
-SCHEDULE = (
-    HEAD
-    + """
+SCHEDULE = """
+name = "x"
+duration = "10s"
+system.pattern = "toy-election"
 [[faults]]
 name = "split"
 kind = "partition"
@@ -38,38 +39,40 @@ kind = "crash"
 target = "leader"
 when = { event = "became_leader" }
 """
-)
+
+BAR_WIDTH = 40
+"""One second of the schedule takes 4 columns."""
+
+LABEL_WIDTH = len("split  ")
+"""The names of all faults are equally long."""
 
 
-NAME_WIDTH = len("split")  # All names are equally long.
-MARGIN = NAME_WIDTH + 2
+@pytest.fixture
+def bars(catalogue):
+    """Return the bar of each fault in SCHEDULE, by its name."""
+    drawing = draw_schedule(load(SCHEDULE, catalogue), width=LABEL_WIDTH + BAR_WIDTH, glyphs=ASCII)
+    return {line[:LABEL_WIDTH].rstrip(): line[LABEL_WIDTH:] for line in drawing.splitlines()}
 
 
-def bars(text, catalogue, width):
-    """Return each fault's bar by name. At a `width` of 40, one second takes 4 columns."""
-    drawing = draw_schedule(load(text, catalogue), width=width + MARGIN, glyphs=ASCII)
-    rows = [line for line in drawing.splitlines() if line[:NAME_WIDTH] in {"split", "pulse", "loose", "armed"}]
-    return {row[:NAME_WIDTH]: row[MARGIN:] for row in rows}
+def test_bar_covers_the_active_time(bars):
+    #                        0s  1s  2s  3s  4s  5s  6s  7s  8s
+    assert bars["split"] == "        ################"
+    assert bars["pulse"] == "    ####        ####        ####"
 
 
-def test_bar_covers_the_active_time(catalogue):
-    found = bars(SCHEDULE, catalogue, 40)
-    assert found["split"] == " " * 8 + "#" * 16
-    assert found["pulse"] == " " * 4 + "        ".join(["####"] * 3)
+def test_random_times_are_shaded(bars):
+    #                        0s                          7s      9s
+    assert bars["loose"] == "                            ~~~~~~~~####"
 
 
-def test_random_times_are_shaded(catalogue):
-    assert bars(SCHEDULE, catalogue, 40)["loose"] == " " * 28 + "~" * 8 + "#" * 4
-
-
-def test_triggered_fault_is_dotted(catalogue):
-    assert bars(SCHEDULE, catalogue, 40)["armed"] == "." * 40
+def test_triggered_fault_is_dotted(bars):
+    assert bars["armed"] == "." * BAR_WIDTH
 
 
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
 def test_no_line_is_wider_than_the_terminal(width, catalogue):
-    text = SCHEDULE.replace('"armed"', '"a-name-that-is-far-too-long-for-any-margin-of-a-terminal"')
-    drawing = draw_schedule(load(text, catalogue), width=width)
+    long_name = "faults[3].name=a-name-that-is-far-too-long-for-any-margin-of-a-terminal"
+    drawing = draw_schedule(load(SCHEDULE, catalogue, overrides=[long_name]), width=width)
     assert max(len(line) for line in drawing.splitlines()) <= width
 
 
@@ -79,7 +82,7 @@ def test_keys_appear_below_the_bar(catalogue):
 
 
 def test_an_experiment_without_faults_says_so(catalogue):
-    assert draw_schedule(load(HEAD, catalogue)).endswith("No faults.")
+    assert draw_schedule(load(MINIMAL_EXPERIMENT, catalogue)).endswith("No faults.")
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "no-such-encoding"])

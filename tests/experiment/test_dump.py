@@ -11,13 +11,14 @@ from hypothesis import strategies as st
 
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.values import duration_text, parse_duration, toml_text
+from chaosctl.experiment.values import MAX_DURATION_S, duration_text, parse_duration, toml_assignments
+from tests.experiment.conftest import MINIMAL_EXPERIMENT
 
 DURATIONS = st.sampled_from(["1ns", "35ms", "0.1ms", "1.5s", "7s", "2m", "1h"])
-SHORT = st.sampled_from(["1ms", "10ms", "1.234567s"])
-MOMENTS = SHORT | st.just({"random": ["1ms", "2s"]})
+SHORT_DURATIONS = st.sampled_from(["1ms", "10ms", "1.234567s"])
+START_TIMES = SHORT_DURATIONS | st.just({"random": ["1ms", "2s"]})
 LATENCIES = st.one_of(
-    st.fixed_dictionaries({"distribution": st.just("constant"), "mean": SHORT}),
+    st.fixed_dictionaries({"distribution": st.just("constant"), "mean": SHORT_DURATIONS}),
     st.just({"distribution": "uniform", "min": "1ms", "max": "3ms"}),
     st.just({"distribution": "lognormal", "median": "1ms", "sigma": 0.5}),
     st.just(
@@ -27,7 +28,7 @@ LATENCIES = st.one_of(
         }
     ),
 )
-WHENS = st.sampled_from(
+TRIGGERS = st.sampled_from(
     [
         {"message": "append_entries", "from": "leader", "nth": 3},
         {"event": "became_leader", "probability": 0.25},
@@ -37,20 +38,25 @@ WHENS = st.sampled_from(
 TARGETS = st.sampled_from(["leader", "n1", ["n1", "random"]])
 CRASHES = st.fixed_dictionaries(
     {"kind": st.just("crash"), "target": TARGETS},
-    optional={"at": MOMENTS, "when": WHENS, "restart_after": SHORT, "disk": st.sampled_from(["keep", "wipe"])},
+    optional={
+        "at": START_TIMES,
+        "when": TRIGGERS,
+        "restart_after": SHORT_DURATIONS,
+        "disk": st.sampled_from(["keep", "wipe"]),
+    },
 )
 DELAYS = st.fixed_dictionaries(
     {"kind": st.just("delay"), "latency": LATENCIES},
     optional={
         "match": st.just({"from": "n1", "to": "n2", "nth": 2, "count": 1}),
         "every": st.just("1s"),
-        "duration": SHORT,
+        "duration": SHORT_DURATIONS,
     },
 )
 PARTITIONS = st.fixed_dictionaries(
-    {"kind": st.just("partition"), "groups": st.just([["leader", "random"], ["rest"]])}, optional={"at": MOMENTS}
+    {"kind": st.just("partition"), "groups": st.just([["leader", "random"], ["rest"]])}, optional={"at": START_TIMES}
 )
-ANYTHING = st.recursive(
+TOML_VALUES = st.recursive(
     st.booleans()
     | st.integers(-(2**60), 2**60)
     | st.floats(allow_nan=False, allow_infinity=False)
@@ -58,12 +64,12 @@ ANYTHING = st.recursive(
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=4), inner, max_size=3),
     max_leaves=6,
 )
-STEPS = st.fixed_dictionaries(
-    {"node": st.just("n1"), "f": st.just("who-leads"), "at": SHORT}, optional={"value": ANYTHING}
+SCRIPT_STEPS = st.fixed_dictionaries(
+    {"node": st.just("n1"), "f": st.just("who-leads"), "at": SHORT_DURATIONS}, optional={"value": TOML_VALUES}
 )
 
 
-def some_of(**keys):
+def tables_with_some_of(**keys):
     """Return a strategy for tables that have any subset of these keys."""
     return st.fixed_dictionaries({}, optional=keys)
 
@@ -81,7 +87,9 @@ SYSTEMS = st.fixed_dictionaries(
         "nodes": st.sampled_from([5, ["n1", "n2", "node-3"]]),
         "broken": st.just("forgets-votes"),
         "roles": st.just({"voter": ["n1", "n2"]}),
-        "options": some_of(heartbeat=DURATIONS, pauses=st.lists(DURATIONS, max_size=2), mode=st.just("fast")),
+        "options": tables_with_some_of(
+            heartbeat=DURATIONS, pauses=st.lists(DURATIONS, max_size=2), mode=st.just("fast")
+        ),
     },
 ).map(with_nodes_for_roles)
 LINKS = st.fixed_dictionaries({"from": st.just("n1"), "loss": st.just(0.5)}, optional={"latency": LATENCIES})
@@ -97,11 +105,11 @@ EXPERIMENTS = st.fixed_dictionaries(
         "description": st.text(max_size=20),
         "seed": st.integers(0, 2**63 - 1),
         "grace": DURATIONS,
-        "network": some_of(latency=LATENCIES, loss=st.floats(0, 1), links=st.lists(LINKS, max_size=2)),
+        "network": tables_with_some_of(latency=LATENCIES, loss=st.floats(0, 1), links=st.lists(LINKS, max_size=2)),
         "disk": st.fixed_dictionaries({"sync": DURATIONS}),
-        "workload": some_of(clients=st.integers(1, 9), script=st.lists(STEPS, max_size=2)),
+        "workload": tables_with_some_of(clients=st.integers(1, 9), script=st.lists(SCRIPT_STEPS, max_size=2)),
         "faults": st.lists(CRASHES | DELAYS | PARTITIONS, max_size=3),
-        "expect": some_of(checks=st.just(["progress"]), thresholds=THRESHOLDS),
+        "expect": tables_with_some_of(checks=st.just(["progress"]), thresholds=THRESHOLDS),
     },
 )
 
@@ -110,18 +118,17 @@ EXPERIMENTS = st.fixed_dictionaries(
 @settings(max_examples=150)
 @given(data=EXPERIMENTS)
 def test_experiment_round_trips(data, catalogue):
-    text = "".join(f"{key} = {toml_text(value)}\n" for key, value in data.items())
+    text = "\n".join(toml_assignments(data))
     experiment = load(text, catalogue)
     assert load(dump(experiment), catalogue) == experiment
 
 
 def test_dump_includes_overrides(catalogue):
-    text = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
-    changed = load(text, catalogue, overrides=["system.options.heartbeat=80ms"])
-    assert 'heartbeat = "80ms"' in dump(changed)
+    experiment = load(MINIMAL_EXPERIMENT, catalogue, overrides=["system.options.heartbeat=80ms"])
+    assert 'heartbeat = "80ms"' in dump(experiment)
 
 
-@given(seconds=st.floats(0, 3_600_000, allow_subnormal=False))
+@given(seconds=st.floats(0, MAX_DURATION_S, allow_subnormal=False))
 def test_duration_round_trips(seconds):
     assert parse_duration(duration_text(seconds)) == seconds
 

@@ -30,13 +30,13 @@ def built_in(tmp_path, monkeypatch):
     ],
 )
 def test_built_in_experiment_is_found_from_any_folder(name, built_in):
-    assert library.find(name) == built_in / "raft-election/leader-crash.toml"
+    assert library.find_experiment(name) == built_in / "raft-election/leader-crash.toml"
 
 
 def test_local_file_takes_precedence(tmp_path):
-    own = tmp_path / "empty" / "leader-crash"
-    own.write_text("")
-    assert library.find("leader-crash").resolve() == own
+    local_file = tmp_path / "empty" / "leader-crash"
+    local_file.write_text("")
+    assert library.find_experiment("leader-crash").resolve() == local_file
 
 
 @pytest.mark.parametrize(
@@ -52,15 +52,15 @@ def test_local_file_takes_precedence(tmp_path):
 )
 def test_unknown_name_gets_a_hint(name, hint):
     with pytest.raises(BadInput, match=hint):
-        library.find(name)
+        library.find_experiment(name)
 
 
 def test_misspelt_path_suggests_a_sibling(tmp_path):
     (tmp_path / "empty" / "my-split.toml").write_text("")
     with pytest.raises(BadInput, match=r"Did you mean my-split\.toml"):
-        library.find("my-splt.toml")
+        library.find_experiment("my-splt.toml")
 
 
 def test_folder_suggests_a_file_in_it(built_in):
     with pytest.raises(BadInput, match=r"this is a folder.*dueling\.toml"):
-        library.find(str(built_in / "paxos"))
+        library.find_experiment(str(built_in / "paxos"))

@@ -10,14 +10,16 @@ from hypothesis import strategies as st
 
 from chaosctl.catalogue import catalogue as real_catalogue
 from chaosctl.errors import BadInput
+from chaosctl.experiment.diagnostics import MAX_DIAGNOSTICS
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml import MAX_FILE_BYTES
-from chaosctl.experiment.toml_positions import locate
-from chaosctl.experiment.values import toml_text
+from chaosctl.experiment.toml_positions import locate, path_text
+from chaosctl.experiment.values import toml_assignments, toml_text
+from tests.experiment.conftest import MINIMAL_EXPERIMENT
 
-HEAD = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
+MAX_FAULTS = 500
 
-VALID = """\
+VALID_EXPERIMENT = """\
 name = "split"
 duration = "20s"
 
@@ -51,15 +53,30 @@ groups = [["leader", "random"], ["rest"]]
 """
 
 
-def errors_in(text, catalogue, **options):
-    """Return the diagnostics of a file that must not load."""
-    with pytest.raises(BadInput) as raised:
-        load(text, catalogue, **options)
-    return raised.value.diagnostics
+def write_experiment(pattern="toy-election", *, system=None, **tables):
+    """Return the TOML of a 10 s experiment with this pattern, more keys of `[system]`, and more tables."""
+    data = {"name": "x", "duration": "10s", "system": {"pattern": pattern, **(system or {})}, **tables}
+    return "\n".join(toml_assignments(data))
+
+
+def find_errors(text, catalogue, overrides=()):
+    """Return the errors of a file. A valid file has none."""
+    try:
+        load(text, catalogue, overrides=overrides)
+    except BadInput as error:
+        return error.diagnostics
+    return []
+
+
+def find_error_paths(text, catalogue):
+    return [error.path for error in find_errors(text, catalogue)]
+
+
+# Valid files.
 
 
 def test_valid_file_loads_with_durations_in_seconds(catalogue):
-    experiment = load(VALID, catalogue)
+    experiment = load(VALID_EXPERIMENT, catalogue)
     crash, split = experiment.faults
     assert experiment.system.options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
     assert (crash.restart_after, crash.when.source, crash.when.nth) == (2.0, "leader", 3)
@@ -67,14 +84,36 @@ def test_valid_file_loads_with_durations_in_seconds(catalogue):
     assert [share.latency.distribution for share in experiment.network.links[0].latency.of] == ["constant", "pareto"]
 
 
-@pytest.mark.parametrize("change", [lambda text: "\ufeff" + text, lambda text: text.replace("\n", "\r\n")])
-def test_bom_and_crlf_are_accepted(change, catalogue):
-    assert load(change(VALID).encode(), catalogue) == load(VALID, catalogue)
+@pytest.mark.parametrize(
+    "text", ["\ufeff" + VALID_EXPERIMENT, VALID_EXPERIMENT.replace("\n", "\r\n")], ids=["byte order mark", "CRLF"]
+)
+def test_files_from_windows_editors_are_accepted(text, catalogue):
+    assert load(text.encode(), catalogue) == load(VALID_EXPERIMENT, catalogue)
+
+
+@pytest.mark.parametrize("point", ["voter.vote:pre", "n1/voter.send.request_vote:post#2"])
+def test_point_may_name_node_and_occurrence(point, catalogue):
+    text = write_experiment(faults=[{"kind": "crash", "target": "n1", "when": {"point": point}}])
+    assert load(text, catalogue).faults[0].when.point == point
+
+
+def test_a_command_may_send_any_message(catalogue):
+    text = """
+        name = "x"
+        duration = "5s"
+        system.command = ["./node"]
+        workload.kind = "register"
+        faults = [{ kind = "crash", target = "random", when = { message = "whatever" } }]
+    """
+    assert load(text, catalogue).system.command == ["./node"]
+
+
+# Each mistake is reported, and only once.
 
 
 def test_misspelt_kind_hides_no_other_error(catalogue):
-    text = HEAD + '[[faults]]\nkind = "crahs"\ntarget = "leadr"\nrestart_after = 2\nradius = 3\n'
-    assert {diagnostic.path for diagnostic in errors_in(text, catalogue)} == {
+    text = write_experiment(faults=[{"kind": "crahs", "target": "leadr", "restart_after": 2, "radius": 3}])
+    assert set(find_error_paths(text, catalogue)) == {
         "faults[0].kind",
         "faults[0].target",
         "faults[0].restart_after",
@@ -83,107 +122,141 @@ def test_misspelt_kind_hides_no_other_error(catalogue):
 
 
 def test_misspelt_pattern_hides_no_option_error(catalogue):
-    text = HEAD.replace("toy-election", "toy-elections") + 'options = { heartbeat = "fast" }\n'
-    assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == [
-        "system.pattern",
-        "system.options.heartbeat",
-    ]
-
-
-@pytest.mark.parametrize(
-    ("pattern", "system", "workload", "path"),
-    [
-        ("raft", 'retry = "0s"', "", "system.options.retry"),  # It would repeat without end.
-        ("raft", "snapshot = -1", "", "system.options.snapshot"),
-        ("lease", "drift = 1.0", "", "system.options.drift"),
-        ("quorum-register", "w = 4", "", "system.options.w"),  # Of 3 replicas.
-        ("raft", "", "options = { keys = 0 }", "workload.options.keys"),
-        ("raft", "", "options = { reads = 2.0 }", "workload.options.reads"),
-        ("saga", "accounts = 4", "options = { accounts = 5 }", "workload.options.accounts"),
-        ("saga", "customers = 2", 'kind = "order"', "system.options.items"),  # There are none by default.
-    ],
-)
-def test_unworkable_options_are_rejected(pattern, system, workload, path):
-    text = HEAD.replace("toy-election", pattern) + f"options = {{ {system} }}\n[workload]\n{workload}\n"
-    assert [diagnostic.path for diagnostic in errors_in(text, real_catalogue())] == [path]
+    text = write_experiment("toy-elections", system={"options": {"heartbeat": "fast"}})
+    assert find_error_paths(text, catalogue) == ["system.pattern", "system.options.heartbeat"]
 
 
 def test_invalid_nodes_cause_no_target_errors(catalogue):
-    text = HEAD + 'nodes = "seven"\n[[faults]]\nkind = "crash"\ntarget = "n7"\n'
-    assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == ["system.nodes"]
+    text = write_experiment(system={"nodes": "seven"}, faults=[{"kind": "crash", "target": "n7"}])
+    assert find_error_paths(text, catalogue) == ["system.nodes"]
 
 
 def test_errors_are_in_file_order(catalogue):
-    text = HEAD + 'nodes = 0\n[expect]\nverdict = "maybe"\n[workload]\nkind = "bank"\n'
-    assert [diagnostic.line for diagnostic in errors_in(text, catalogue)] == [5, 7, 9]
+    text = """\
+        name = "x"
+        duration = "10s"
+        system = { pattern = "toy-election", nodes = 0 }
+        expect.verdict = "maybe"
+        workload.kind = "bank"
+    """
+    assert [error.line for error in find_errors(text, catalogue)] == [3, 4, 5]
 
 
 @pytest.mark.thorough
-def test_at_most_a_hundred_errors_are_shown(catalogue):
-    text = HEAD + "".join(f"nonsense_{number} = 1\n" for number in range(5000))
-    diagnostics = errors_in(text, catalogue)
-    assert len(diagnostics) == 101
-    assert "4900 more" in diagnostics[-1].what
+def test_errors_beyond_the_limit_are_only_counted(catalogue):
+    unknown_keys = [f"nonsense_{number} = 1" for number in range(5000)]
+
+    *listed_errors, summary = find_errors(MINIMAL_EXPERIMENT + "\n".join(unknown_keys), catalogue)
+
+    assert len(listed_errors) == MAX_DIAGNOSTICS == 100
+    assert f"{len(unknown_keys) - MAX_DIAGNOSTICS} more" in summary.what
 
 
-def test_fault_chains_are_followed_up_to_the_limit(catalogue):
-    fault = '[[faults]]\nname = "f{0}"\nkind = "crash"\ntarget = "n1"\nat = "1ms"\nrestart_after = "1ms"\n'
-    chain = [fault.format(number) + f'after = "f{number + 1}"\n' for number in range(499)]
-    assert len(load(HEAD + "".join(chain) + fault.format(499), catalogue).faults) == 500
-    assert "at most 500" in errors_in(HEAD + "".join(chain) + fault.format(499) * 2, catalogue)[0].what
-
-
-def test_oversized_file_is_rejected(catalogue):
-    assert "larger" in errors_in("x" * (MAX_FILE_BYTES + 1), catalogue)[0].what
+# Options.
 
 
 @pytest.mark.parametrize(
-    ("target", "pattern", "is_valid"),
+    ("pattern", "options", "workload", "path"),
     [
-        ("leader", "toy-election", True),
-        ("leader", "toy-consensus", False),
-        ("acceptor", "toy-consensus", True),
-        ("acceptor", "toy-election", False),
-        ("n3", "toy-election", True),
-        ("n4", "toy-election", False),
-        ("minority", "toy-consensus", True),
-        ("rest", "toy-election", False),
-        ("c1", "toy-election", False),
+        pytest.param("raft", {"retry": "0s"}, {}, "system.options.retry", id="retries without a pause"),
+        pytest.param("raft", {"snapshot": -1}, {}, "system.options.snapshot", id="negative count"),
+        pytest.param("lease", {"drift": 1.0}, {}, "system.options.drift", id="drift of 100 %"),
+        pytest.param("quorum-register", {"w": 4}, {}, "system.options.w", id="quorum of 4 among 3 replicas"),
+        pytest.param("raft", {}, {"options": {"keys": 0}}, "workload.options.keys", id="no keys"),
+        pytest.param("raft", {}, {"options": {"reads": 2.0}}, "workload.options.reads", id="share above 1"),
+        pytest.param(
+            "saga", {"accounts": 4}, {"options": {"accounts": 5}}, "workload.options.accounts", id="too few accounts"
+        ),
+        pytest.param("saga", {"customers": 2}, {"kind": "order"}, "system.options.items", id="orders without items"),
     ],
 )
-def test_targets_must_exist(target, pattern, is_valid, catalogue):
-    text = HEAD.replace("toy-election", pattern) + f'[[faults]]\nkind = "crash"\ntarget = "{target}"\n'
-    if is_valid:
-        assert load(text, catalogue).faults[0].target == target
-    else:
-        assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == ["faults[0].target"]
+def test_unworkable_options_are_rejected(pattern, options, workload, path):
+    text = write_experiment(pattern, system={"options": options}, workload=workload)
+    assert find_error_paths(text, real_catalogue()) == [path]
 
 
-@pytest.mark.parametrize("point", ["voter.vote:pre", "n1/voter.send.request_vote:post#2"])
-def test_point_may_name_node_and_occurrence(point, catalogue):
-    text = HEAD + f'[[faults]]\nkind = "crash"\ntarget = "n1"\nwhen = {{ point = "{point}" }}\n'
-    assert load(text, catalogue).faults[0].when.point == point
+def test_reversed_range_is_rejected():
+    text = write_experiment("raft", system={"options": {"election_timeout_max": "1ms"}})
+    with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
+        load(text, real_catalogue())
 
 
-def test_a_command_may_send_any_message(catalogue):
-    text = 'name = "x"\nduration = "5s"\n[system]\ncommand = ["./node"]\n[workload]\nkind = "register"\n'
-    text += '[[faults]]\nkind = "crash"\ntarget = "random"\nwhen = { message = "whatever" }\n'
-    assert load(text, catalogue).system.command == ["./node"]
+# Faults.
 
 
-def test_fault_may_follow_one_that_ends_in_time(catalogue):
-    first = '[[faults]]\nname = "a"\nkind = "crash"\ntarget = "n1"\nat = "2s"\nrestart_after = "3s"\n'
-    after = '[[faults]]\nkind = "crash"\ntarget = "n2"\nafter = "a"\nat = "{at}"\n'
-    assert load(HEAD + first + after.format(at="4s"), catalogue)
-    assert errors_in(HEAD + first + after.format(at="5s"), catalogue)[0].path == "faults[1].at"
+@pytest.mark.parametrize(
+    ("pattern", "target"),
+    [("toy-election", "leader"), ("toy-election", "n3"), ("toy-consensus", "acceptor"), ("toy-consensus", "minority")],
+)
+def test_target_may_be_the_leader_a_node_a_role_or_a_choice(pattern, target, catalogue):
+    text = write_experiment(pattern, faults=[{"kind": "crash", "target": target}])
+    assert load(text, catalogue).faults[0].target == target
 
 
-@pytest.mark.parametrize("kind", ["absent", "folder"])
-def test_unreadable_path_is_an_input_error(kind, tmp_path, catalogue):
-    (tmp_path / "leader-crash.toml").write_text(HEAD)
-    path = tmp_path if kind == "folder" else tmp_path / "leader-cras.toml"
+@pytest.mark.parametrize(
+    ("pattern", "target"),
+    [
+        pytest.param("toy-consensus", "leader", id="pattern without a leader"),
+        pytest.param("toy-election", "acceptor", id="role of another pattern"),
+        pytest.param("toy-election", "n4", id="fourth of three nodes"),
+        pytest.param("toy-election", "rest", id="rest outside of groups"),
+        pytest.param("toy-election", "c1", id="client"),
+    ],
+)
+def test_target_that_does_not_exist_is_rejected(pattern, target, catalogue):
+    text = write_experiment(pattern, faults=[{"kind": "crash", "target": target}])
+    assert find_error_paths(text, catalogue) == ["faults[0].target"]
+
+
+def test_unknown_event_gets_a_hint():
+    text = write_experiment("raft", faults=[{"kind": "crash", "target": "random", "when": {"event": "became_leadr"}}])
+    with pytest.raises(BadInput, match=r'raft has no event "became_leadr"\. Did you mean "became_leader"\?'):
+        load(text, real_catalogue())
+
+
+def test_unknown_point_gets_a_hint():
+    text = write_experiment("raft", faults=[{"kind": "crash", "when": {"point": "voter.votes:pre"}}])
+    with pytest.raises(BadInput, match=r'unknown point "voter.votes"\. Did you mean "voter.vote"\?'):
+        load(text, real_catalogue())
+
+
+@pytest.mark.parametrize(("pause", "error_paths"), [("4s", []), ("5s", ["faults[1].at"])])
+def test_fault_after_another_must_start_before_the_end(pause, error_paths, catalogue):
+    ends_at_half_time = {"name": "first", "kind": "crash", "target": "n1", "at": "2s", "restart_after": "3s"}
+    follower = {"kind": "crash", "target": "n2", "after": "first", "at": pause}
+    assert find_error_paths(write_experiment(faults=[ends_at_half_time, follower]), catalogue) == error_paths
+
+
+def build_fault_chain(length):
+    """Return faults of which each starts after the next one in the list."""
+    crash = {"kind": "crash", "target": "n1", "at": "1ms", "restart_after": "1ms"}
+    faults = [crash | {"name": f"f{number}", "after": f"f{number + 1}"} for number in range(length)]
+    del faults[-1]["after"]
+    return faults
+
+
+def test_longest_chain_of_faults_is_followed(catalogue):
+    text = write_experiment(faults=build_fault_chain(MAX_FAULTS))
+    assert len(load(text, catalogue).faults) == MAX_FAULTS
+
+
+def test_too_many_faults_are_rejected(catalogue):
+    text = write_experiment(faults=build_fault_chain(MAX_FAULTS + 1))
+    assert f"at most {MAX_FAULTS}" in find_errors(text, catalogue)[0].what
+
+
+# Files that are no experiments. None may cause a traceback.
+
+
+def test_oversized_file_is_rejected(catalogue):
+    assert "larger" in find_errors("x" * (MAX_FILE_BYTES + 1), catalogue)[0].what
+
+
+@pytest.mark.parametrize("name", ["leader-cras.toml", "."], ids=["misspelt file", "folder"])
+def test_unreadable_path_suggests_a_file(name, tmp_path, catalogue):
+    (tmp_path / "leader-crash.toml").write_text(MINIMAL_EXPERIMENT)
     with pytest.raises(BadInput, match=r"leader-crash\.toml"):
-        load_file(path, catalogue)
+        load_file(tmp_path / name, catalogue)
 
 
 @pytest.mark.thorough
@@ -194,7 +267,7 @@ def test_arbitrary_content_causes_no_traceback(text, catalogue):
         load(text, catalogue)
 
 
-VALUES = st.recursive(
+TOML_VALUES = st.recursive(
     st.booleans() | st.integers() | st.floats() | st.text(max_size=5) | st.sampled_from(["5s", "n1", "leader"]),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=5), inner, max_size=3),
     max_leaves=5,
@@ -203,63 +276,24 @@ VALUES = st.recursive(
 
 @pytest.mark.thorough
 @settings(max_examples=300)
-@given(data=st.data())
-def test_errors_for_arbitrary_values_have_a_path(data, catalogue):
-    paths = [path for path in locate(VALID).values if len(path) > 0]
-    path = data.draw(st.sampled_from(paths))
-    value = data.draw(VALUES)
-    override = f"{dotted(path)}={valid_toml(value)}"
-    try:
-        load(VALID, catalogue, overrides=[override])
-    except BadInput as error:
-        diagnostics = error.diagnostics
-    else:
-        diagnostics = []
-    assert all(diagnostic.what and diagnostic.path for diagnostic in diagnostics)
+@given(path=st.sampled_from(list(locate(VALID_EXPERIMENT).values)), value=TOML_VALUES)
+def test_errors_for_arbitrary_values_have_a_path(path, value, catalogue):
+    value_text = toml_text(value)
+    assert tomli.loads(f"value = {value_text}"), "otherwise --set would take it for a string"
+
+    errors = find_errors(VALID_EXPERIMENT, catalogue, overrides=[f"{path_text(path)}={value_text}"])
+
+    assert all(error.what and error.path for error in errors)
 
 
 @pytest.mark.thorough
 @settings(max_examples=200)
 @given(
-    cut=st.tuples(st.integers(0, len(VALID)), st.integers(0, 30)),
-    insert=st.sampled_from(["", '"', "[", "=", "\n", "5", "{"]),
+    start=st.integers(0, len(VALID_EXPERIMENT)),
+    length=st.integers(0, 30),
+    replacement=st.sampled_from(["", '"', "[", "=", "\n", "5", "{"]),
 )
-def test_errors_in_damaged_files_point_to_existing_lines(cut, insert, catalogue):
-    start, length = cut
-    text = VALID[:start] + insert + VALID[start + length :]
-    try:
-        load(text, catalogue)
-    except BadInput as error:
-        diagnostics = error.diagnostics
-    else:
-        diagnostics = []
-    assert all(0 <= diagnostic.line <= len(text.split("\n")) for diagnostic in diagnostics)
-
-
-def dotted(path):
-    """Write the path ("faults", 0, "at") as `faults[0].at`."""
-    return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).lstrip(".")
-
-
-def valid_toml(value):
-    text = toml_text(value)
-    tomli.loads(f"v = {text}")
-    return text
-
-
-def test_reversed_range_is_rejected():
-    text = 'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n[system.options]\nelection_timeout_max = "1ms"\n'
-    with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
-        load(text, real_catalogue())
-
-
-def test_unknown_event_gets_a_hint():
-    fault = '[[faults]]\nkind = "crash"\ntarget = "random"\nwhen = { event = "became_leadr" }'
-    with pytest.raises(BadInput, match=r'raft has no event "became_leadr"\. Did you mean "became_leader"\?'):
-        load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', real_catalogue())
-
-
-def test_unknown_point_gets_a_hint():
-    fault = '[[faults]]\nkind = "crash"\nwhen = { point = "voter.votes:pre" }'
-    with pytest.raises(BadInput, match=r'unknown point "voter.votes"\. Did you mean "voter.vote"\?'):
-        load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', real_catalogue())
+def test_errors_in_damaged_files_point_to_existing_lines(start, length, replacement, catalogue):
+    text = VALID_EXPERIMENT[:start] + replacement + VALID_EXPERIMENT[start + length :]
+    line_count = len(text.split("\n"))
+    assert all(0 <= error.line <= line_count for error in find_errors(text, catalogue))

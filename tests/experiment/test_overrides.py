@@ -8,7 +8,7 @@ import pytest
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 
-TEXT = """\
+ONE_CRASH = """\
 name = "x"
 duration = "10s"
 [system]
@@ -34,11 +34,11 @@ at = "1s"
     ],
 )
 def test_an_override_replaces_or_adds_a_key(override, is_applied, catalogue):
-    assert is_applied(load(TEXT, catalogue, overrides=[override]))
+    assert is_applied(load(ONE_CRASH, catalogue, overrides=[override]))
 
 
 def test_last_override_wins(catalogue):
-    assert load(TEXT, catalogue, overrides=["system.nodes=5", "system.nodes=7"]).system.nodes == 7
+    assert load(ONE_CRASH, catalogue, overrides=["system.nodes=5", "system.nodes=7"]).system.nodes == 7
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_last_override_wins(catalogue):
         ("workload.clients=many", "workload.clients", 'whole number from 1 to 10000, not "many"'),
         ("workload.client=16", "workload.client", 'Did you mean "clients"'),
         ("faults[0].at=5", "faults[0].at", 'write "5s"'),
-        ("faults[1].at=5s", "", "[1] does not exist"),
+        ("faults[1].at=5s", "", "[1] does not exist"),  # An override that cannot be applied has no path.
         ("faults.at=5s", "", "faults[0].at"),
         ("system.nodes.count=3", "system.nodes", "must be a whole number"),
         ("duration.at=3s", "", "is not a table"),
@@ -59,11 +59,13 @@ def test_last_override_wins(catalogue):
 )
 def test_errors_point_to_the_override(override, path, message, catalogue):
     with pytest.raises(BadInput) as raised:
-        load(TEXT, catalogue, overrides=[override])
+        load(ONE_CRASH, catalogue, overrides=[override])
+
     diagnostic = raised.value.diagnostics[0]
-    assert (diagnostic.file, diagnostic.line, diagnostic.path) == (f"--set {override}", 0, path or diagnostic.path)
+    assert (diagnostic.file, diagnostic.line, diagnostic.path) == (f"--set {override}", 0, path)
     assert message in diagnostic.what
 
 
 def test_override_can_fix_the_file(catalogue):
-    assert load(TEXT.replace('"1s"', "1"), catalogue, overrides=["faults[0].at=1s"])
+    time_without_unit = ONE_CRASH + "restart_after = 1\n"
+    assert load(time_without_unit, catalogue, overrides=["faults[0].restart_after=1s"])

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from chaosctl.experiment.toml_positions import locate
 from chaosctl.experiment.values import toml_key, toml_text
 
-TRAPS = '''
+TRICKY_TOML = '''
 # [not.a.header]
 bare = 1  # a comment with = and [
 "quoted.key" = "a # that is none"
@@ -43,14 +43,14 @@ z = 5
 '''
 
 
-def leaves(value, path=()):
+def walk_scalars(value, path=()):
     """Yield (path, value) for everything in `value` that is neither a table nor a list."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            yield from leaves(inner, (*path, key))
+            yield from walk_scalars(inner, (*path, key))
     elif isinstance(value, list):
         for index, inner in enumerate(value):
-            yield from leaves(inner, (*path, index))
+            yield from walk_scalars(inner, (*path, index))
     else:
         yield path, value
 
@@ -62,13 +62,13 @@ def text_at(text, span):
 
 
 def test_values_are_located_in_tricky_syntax():
-    found = locate(TRAPS)
-    for path, value in leaves(tomli.loads(TRAPS)):
-        shown = text_at(TRAPS, found.values[path])
+    positions = locate(TRICKY_TOML)
+    for path, value in walk_scalars(tomli.loads(TRICKY_TOML)):
+        located_text = text_at(TRICKY_TOML, positions.values[path])
         if isinstance(value, str) and "\n" in value:
-            assert shown == '"""'
+            assert located_text == '"""'
         else:
-            assert tomli.loads(f"v = {shown}")["v"] == value
+            assert tomli.loads(f"v = {located_text}")["v"] == value
 
 
 @pytest.mark.parametrize(
@@ -84,8 +84,8 @@ def test_values_are_located_in_tricky_syntax():
     ],
 )
 def test_keys_and_headers_are_located(path, line, text):
-    span = locate(TRAPS).keys[path]
-    assert (span.line, text_at(TRAPS, span)) == (line, text)
+    span = locate(TRICKY_TOML).keys[path]
+    assert (span.line, text_at(TRICKY_TOML, span)) == (line, text)
 
 
 SCALARS = (
@@ -95,7 +95,7 @@ SCALARS = (
     | st.text(max_size=8)
 )
 KEYS = st.text(min_size=1, max_size=5)
-NESTED = st.recursive(
+NESTED_VALUES = st.recursive(
     SCALARS,
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(KEYS, inner, max_size=3),
     max_leaves=8,
@@ -104,7 +104,7 @@ NESTED = st.recursive(
 
 @pytest.mark.thorough
 @settings(max_examples=150)
-@given(data=st.dictionaries(KEYS, NESTED, max_size=4), gap=st.sampled_from([" ", "\t", "  "]))
+@given(data=st.dictionaries(KEYS, NESTED_VALUES, max_size=4), gap=st.sampled_from([" ", "\t", "  "]))
 def test_values_are_located_in_generated_files(data, gap):
     text = ""
     for key, value in data.items():
@@ -112,6 +112,6 @@ def test_values_are_located_in_generated_files(data, gap):
         text += gap + gap.join(tokens)
 
     positions = locate(text)
-    for path, value in leaves(tomli.loads(text)):
-        located = text_at(text, positions.values[path])
-        assert tomli.loads(f"value = {located}") == {"value": value}
+    for path, value in walk_scalars(tomli.loads(text)):
+        located_text = text_at(text, positions.values[path])
+        assert tomli.loads(f"value = {located_text}") == {"value": value}

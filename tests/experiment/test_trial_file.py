@@ -1,7 +1,6 @@
 """A file of trials takes its system from the application's file, and nothing that would hide a failure.
 
-A trial sends one request, and injects a fault at one of its messages. The application `SHOP` expects to fail. In
-the expected errors, `:2:` is a line of `TRIAL`.
+A trial sends one request, and injects a fault at one of its messages. The application `SHOP` expects to fail.
 """
 
 import shutil
@@ -36,14 +35,15 @@ def test_a_copy_beside_another_checkout_tests_that_checkout(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("right", "wrong", "message"),
+    ("right", "wrong", "line_and_message"),
     [
         ("dual-write", "gone", ":2:.*no such file"),
         ('"order"', '"ordre"', ':4:.*"order"'),
         ('request = "order"', "", "needs `request`"),
         ("[[faults]]", "set = 1\n[[faults]]", ":3:.*must be a list"),
     ],
+    ids=["missing application", "misspelt request", "no request", "set is no list"],
 )
-def test_a_mistake_is_named(right, wrong, message):
-    with pytest.raises(BadInput, match=message):
+def test_an_error_points_to_the_trial_file(right, wrong, line_and_message):
+    with pytest.raises(BadInput, match=line_and_message):
         load(TRIAL.replace(right, wrong), catalogue())

@@ -13,12 +13,12 @@ import pytest
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
 
-WORST = Path(__file__).parent / "worst"
+INVALID_FILES = Path(__file__).parent / "worst"
 
 
-@pytest.mark.parametrize("path", sorted(WORST.glob("*.toml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", sorted(INVALID_FILES.glob("*.toml")), ids=lambda path: path.stem)
 def test_errors_match_the_golden_file(path, catalogue, monkeypatch):
-    monkeypatch.chdir(WORST)
+    monkeypatch.chdir(INVALID_FILES)
     with pytest.raises(BadInput) as raised:
         load_file(path.name, catalogue)
     golden = path.with_suffix(".txt")
@@ -28,4 +28,4 @@ def test_errors_match_the_golden_file(path, catalogue, monkeypatch):
 
 
 def test_no_golden_file_is_orphaned():
-    assert {path.stem for path in WORST.glob("*.txt")} == {path.stem for path in WORST.glob("*.toml")}
+    assert {path.stem for path in INVALID_FILES.glob("*.txt")} == {path.stem for path in INVALID_FILES.glob("*.toml")}

@@ -18,19 +18,19 @@ from random import Random
 from typing import Any
 
 from chaosctl.catalogue import load_fault
-from chaosctl.experiment.model import Constant, FaultTable
-from chaosctl.experiment.model import Network as NetworkModel
+from chaosctl.experiment.model import Constant, FaultTable, NetworkTable
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.records import Event, FaultRow
-from chaosctl.network.network import Delivery, Effect, Message, Network
+from chaosctl.history.records import EventRow, FaultRow
+from chaosctl.network.effect import Effect
+from chaosctl.network.link import MessageInTransit
+from chaosctl.network.network import Delivery, Network
 from chaosctl.node import messages
 from chaosctl.node.host import ArmedPoint
+from chaosctl.units import NS_PER_S, to_ns
 
-S = 1_000_000_000
-MS = 1_000_000
+MESSAGE_BYTES = 100
 
-
-WORKLOAD_END = 20
+WORKLOAD_END_S = 20
 """The second at which the workload ends, and all faults with it."""
 
 
@@ -43,34 +43,34 @@ class FakeControl:
         self.placement = {"voter": self.nodes, "manager": ("n1",), "acceptor": self.nodes[-3:]}
         self.has_labels = False
         self.random = Random(seed)
-        self.leading: list[str] = []
-        self.down: set[str] = set()
+        self.leaders_newest_first: list[str] = []
+        self.down: set[str] = set()  # A test adds a node here to let it exit on its own.
         self.calls: list[tuple[Any, ...]] = []
-        self.released: list[tuple[Message, Delivery]] = []
+        self.released: list[tuple[MessageInTransit, Delivery]] = []  # Held messages, after their fault ended.
         self.on_start: Callable[[str], None] = lambda _node: None
         self.network = Network(
-            NetworkModel(latency=Constant.model_validate({"mean": "1ms"})), self.placement, Random(seed)
+            NetworkTable(latency=Constant.model_validate({"mean": "1ms"})), self.placement, Random(seed)
         )
         self._now_ns = 0
-        self._due: list[tuple[int, int, Callable[[], object]]] = []
-        self._order = count()
+        self._timers: list[tuple[int, int, Callable[[], object]]] = []
+        self._timer_numbers = count()
 
     def now_ns(self) -> int:
         return self._now_ns
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> None:
         assert time_ns >= self._now_ns, "nothing can be due in the past"
-        heapq.heappush(self._due, (time_ns, next(self._order), action))
+        heapq.heappush(self._timers, (time_ns, next(self._timer_numbers), action))
 
     def advance_to(self, seconds: float) -> None:
-        end_ns = round(seconds * S)
-        while self._due and self._due[0][0] <= end_ns:
-            self._now_ns, _, action = heapq.heappop(self._due)
+        end_ns = to_ns(seconds)
+        while self._timers and self._timers[0][0] <= end_ns:
+            self._now_ns, _, action = heapq.heappop(self._timers)
             action()
         self._now_ns = end_ns
 
     def leaders(self) -> list[str]:
-        return [node for node in self.leading if node not in self.down]
+        return [node for node in self.leaders_newest_first if node not in self.down]
 
     def live(self) -> list[str]:
         return [node for node in self.nodes if node not in self.down]
@@ -125,7 +125,7 @@ class FakeControl:
         return self.nodes[client_index % len(self.nodes)]
 
     def _log_call(self, *call: Any) -> None:
-        self.calls.append((self._now_ns / S, *call))
+        self.calls.append((self._now_ns / NS_PER_S, *call))
 
 
 class FakeRun:
@@ -143,8 +143,10 @@ class FakeRun:
         self.rows: list[FaultRow] = []
         self.calls = self.control.calls
         self.calls_when_recorded: list[int] = []  # For each row, how many calls came before it.
-        self.schedule = Schedule([fault(**table) for table in faults], self.control, self._record, WORKLOAD_END * S)
-        self._numbers = count(1)
+        self.schedule = Schedule(
+            [load_table(**table) for table in faults], self.control, self._record, WORKLOAD_END_S * NS_PER_S
+        )
+        self._message_ids = count(1)
         self.control.on_start = self.schedule.saw_start
         self.schedule.begin()
 
@@ -156,35 +158,35 @@ class FakeRun:
     def send(self, source: str, dest: str, message: str = "accept") -> Delivery:
         """Send a message as the router does: the schedule sees it first."""
         self.schedule.saw_message(source, dest, message)
-        sent = Message(next(self._numbers), source, dest, message, 100)
+        sent = MessageInTransit(next(self._message_ids), source, dest, message, MESSAGE_BYTES)
         return self.control.network.route(sent, self.control.now_ns())
 
     def emit(self, node: str, event: str) -> None:
         """Let a node emit an event; `became_leader` makes it lead."""
         if event == "became_leader":
-            self.control.leading.insert(0, node)
-        self.schedule.saw_event(Event(time=self.control.now_ns(), node=node, event=event))
+            self.control.leaders_newest_first.insert(0, node)
+        self.schedule.saw_event(EventRow(time=self.control.now_ns(), node=node, event=event))
 
-    def end(self, seconds: float = WORKLOAD_END) -> "FakeRun":
+    def end(self, seconds: float = WORKLOAD_END_S) -> "FakeRun":
         """End the workload."""
         self.at(seconds).schedule.end_load()
         return self
 
     def history(self, name: str | None = None) -> list[tuple[float, str]]:
         """Return (seconds, phase) of each row, of one fault or of all."""
-        return [(row.time / S, row.phase) for row in self.rows if name in (None, row.name)]
+        return [(row.time / NS_PER_S, row.phase) for row in self.rows if name in (None, row.name)]
 
     def row(self, phase: str, name: str | None = None) -> FaultRow:
         """Return the only row of a phase."""
-        [found] = [row for row in self.rows if row.phase == phase and name in (None, row.name)]
-        return found
+        [row] = [row for row in self.rows if row.phase == phase and name in (None, row.name)]
+        return row
 
     def _record(self, row: FaultRow) -> None:
         self.rows.append(row)
         self.calls_when_recorded.append(len(self.calls))
 
 
-def fault(kind: str, **keys: Any) -> FaultTable:
+def load_table(kind: str, **keys: Any) -> FaultTable:
     """Return a fault as loading would, from the keys of its table (from_ stands for from)."""
     keys = {key.removesuffix("_"): value for key, value in keys.items()}
     return load_fault(kind).model_validate({"kind": kind, **keys})

@@ -1,6 +1,6 @@
 """Validation and duration of each kind of fault.
 
-`fault(kind, **keys)` validates the keys of one `[[faults]]` table, as loading a file does.
+`load_table(kind, **keys)` validates the keys of one `[[faults]]` table, as loading a file does.
 """
 
 from typing import Any
@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from chaosctl.catalogue import load_fault
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults import FAULTS
-from tests.faults.fake_run import fault
+from tests.faults.fake_run import load_table
 
 
 @pytest.mark.parametrize("kind", FAULTS)
@@ -49,13 +49,13 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
 )
 def test_invalid_table_is_rejected_with_a_hint(kind: str, keys: dict[str, Any], message: str) -> None:
     with pytest.raises(ValidationError) as raised:
-        fault(kind, **keys)
+        load_table(kind, **keys)
     assert message in str(raised.value)
 
 
 def test_nth_alone_selects_one_message() -> None:
-    loss = fault("loss", match={"message": "accept", "nth": 1})
-    assert loss == fault("loss", match={"message": "accept", "count": 1})
+    loss = load_table("loss", match={"message": "accept", "nth": 1})
+    assert loss == load_table("loss", match={"message": "accept", "count": 1})
 
 
 @pytest.mark.parametrize(
@@ -65,8 +65,9 @@ def test_nth_alone_selects_one_message() -> None:
         ({"kind": "crash", "target": "n1", "restart_after": "2s", "every": "5s", "count": 3}, 12),
         ({"kind": "operator", "target": "n1", "command": "promote"}, 0),
     ],
+    ids=["one restart", "two intervals and a restart", "instant"],
 )
 def test_duration_includes_restarts_and_repetitions(table: dict[str, Any], seconds: int) -> None:
-    lasts = fault(**table).lasts()
-    assert lasts is not None
-    assert (lasts.low, lasts.high) == (seconds, seconds)
+    length = load_table(**table).total_length()
+    assert length is not None
+    assert (length.low, length.high) == (seconds, seconds)

@@ -1,22 +1,26 @@
 """Faults of messages: which ones they affect, and what is counted.
 
-`fake_run.py` explains `FakeRun` and what it records. `ends` describes a message as (source, destination) or
-(source, destination, type). The default type is "accept".
+`FakeRun` applies `[[faults]]` tables, given as dicts, to the nodes n1 to n5, of which n3 to n5 are acceptors. `ends`
+describes a message as (source, destination) or (source, destination, type). The default type is "accept".
 """
 
 from typing import Any
 
 import pytest
 
-from tests.faults.fake_run import MS, WORKLOAD_END, FakeRun, S
+from chaosctl.units import NS_PER_MS, NS_PER_S
+from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
-LATENCY = MS  # Of each link in a FakeRun.
+LATENCY_NS = NS_PER_MS  # Of each link in a FakeRun.
 LOSS = {"kind": "loss"}
 
 
-def lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
+def which_are_lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
     """Send the messages in order, and return for each whether it was lost."""
     return [run.send(*ends).dropped == "loss" for ends in sent]
+
+
+# Which messages a fault selects.
 
 
 @pytest.mark.parametrize(
@@ -44,7 +48,7 @@ def lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
     ],
 )
 def test_fault_affects_only_matching_messages(keys: dict[str, Any], ends: tuple[str, ...], is_affected: bool) -> None:
-    assert lost(FakeRun({**LOSS, **keys}), ends) == [is_affected]
+    assert which_are_lost(FakeRun({**LOSS, **keys}), ends) == [is_affected]
 
 
 @pytest.mark.parametrize(
@@ -60,20 +64,21 @@ def test_fault_affects_only_matching_messages(keys: dict[str, Any], ends: tuple[
 def test_nth_and_count_select_a_range_of_messages(match: dict[str, int], affected: list[int]) -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept", **match}})
     run.send("n1", "n2", "learn")
-    assert [number for number in range(1, 6) if lost(run, ("n1", "n2"))[0]] == affected
+    assert [number for number in range(1, 6) if which_are_lost(run, ("n1", "n2"))[0]] == affected
 
 
 def test_match_with_both_ends_counts_per_link() -> None:
     run = FakeRun({**LOSS, "match": {"from": "voter", "to": "acceptor", "nth": 2}})
-    assert lost(run, ("n1", "n3"), ("n1", "n4"), ("n1", "n3"), ("n2", "n3"), ("n1", "n3")) == [0, 0, 1, 0, 0]
+    messages = [("n1", "n3"), ("n1", "n4"), ("n1", "n3"), ("n2", "n3"), ("n1", "n3")]
+    assert which_are_lost(run, *messages) == [False, False, True, False, False]  # Only the second from n1 to n3.
 
 
 def test_match_follows_the_current_leader() -> None:
     run = FakeRun({**LOSS, "match": {"from": "leader", "message": "accept"}})
     run.emit("n2", "became_leader")
-    assert lost(run, ("n2", "n3"), ("n1", "n3")) == [True, False]
+    assert which_are_lost(run, ("n2", "n3"), ("n1", "n3")) == [True, False]
     run.emit("n1", "became_leader")
-    assert lost(run, ("n2", "n3"), ("n1", "n3")) == [False, True]
+    assert which_are_lost(run, ("n2", "n3"), ("n1", "n3")) == [False, True]
 
 
 def test_fault_ends_after_its_last_match() -> None:
@@ -90,13 +95,16 @@ def test_fault_without_matches_counts_zero() -> None:
     assert [row.touched for row in run.end().rows if row.phase == "healed"] == [0, 0]
 
 
+# What each kind does to them.
+
+
 def test_delay_holds_messages_until_its_trigger() -> None:
     run = FakeRun({"kind": "delay", "match": {"message": "accept", "to": "n2"}, "until": {"message": "learn"}})
     assert run.send("n1", "n2").held
-    assert run.send("n1", "n3").deliver_at == (LATENCY,)
+    assert run.send("n1", "n3").deliver_at == (LATENCY_NS,)
     run.at(2).send("n3", "n1", "learn")
     [(message, delivery)] = run.control.released
-    assert (message.dest, delivery.deliver_at) == ("n2", (2 * S + LATENCY,))
+    assert (message.dest, delivery.deliver_at) == ("n2", (2 * NS_PER_S + LATENCY_NS,))
     assert run.row("healed").touched == 1
 
 
@@ -106,30 +114,36 @@ def test_held_message_is_released_when_the_workload_ends() -> None:
     run.at(5)
     assert run.control.released == []
     run.end()
-    assert [delivery.deliver_at for _, delivery in run.control.released] == [(WORKLOAD_END * S + LATENCY,)]
+    assert [delivery.deliver_at for _, delivery in run.control.released] == [(WORKLOAD_END_S * NS_PER_S + LATENCY_NS,)]
 
 
-def test_delay_is_constant_or_random_per_message() -> None:
+def test_constant_delay_is_added_to_the_latency() -> None:
     constant = FakeRun({"kind": "delay", "amount": "50ms"})
-    assert {constant.send("n1", "n2").deliver_at for _ in range(5)} == {(50 * MS + LATENCY,)}
+    assert {constant.send("n1", "n2").deliver_at for _ in range(5)} == {(50 * NS_PER_MS + LATENCY_NS,)}
+
+
+def test_random_delay_is_drawn_for_each_message() -> None:
     ranged = FakeRun({"kind": "delay", "amount": {"random": ["10ms", "20ms"]}})
     times = {ranged.send("n1", "n2").deliver_at[0] for _ in range(20)}
     assert len(times) == 20
-    assert all(10 * MS + LATENCY <= time <= 20 * MS + LATENCY for time in times)
+    assert all(10 * NS_PER_MS + LATENCY_NS <= time <= 20 * NS_PER_MS + LATENCY_NS for time in times)
 
 
 def test_duplicate_arrives_twice() -> None:
-    assert FakeRun({"kind": "duplicate"}).send("n1", "n2").deliver_at == (LATENCY, LATENCY)
+    assert FakeRun({"kind": "duplicate"}).send("n1", "n2").deliver_at == (LATENCY_NS, LATENCY_NS)
 
 
 def test_bandwidth_limit_queues_a_burst() -> None:
-    run = FakeRun({"kind": "bandwidth", "bytes_per_second": 10_000})
-    assert [run.send("n1", "n2").deliver_at for _ in range(2)] == [(10 * MS + LATENCY,), (20 * MS + LATENCY,)]
+    run = FakeRun({"kind": "bandwidth", "bytes_per_second": 10_000})  # A message of 100 bytes takes 10 ms.
+    assert [run.send("n1", "n2").deliver_at for _ in range(2)] == [
+        (10 * NS_PER_MS + LATENCY_NS,),
+        (20 * NS_PER_MS + LATENCY_NS,),
+    ]
 
 
 def test_reordering_delays_by_at_least_half_a_window() -> None:
     run = FakeRun({"kind": "reorder", "probability": 0.5, "window": "20ms"})
     times = [run.send("n1", "n2").deliver_at[0] for _ in range(100)]
-    held = [time for time in times if time > LATENCY]
-    assert 30 < len(held) < 70
-    assert 10 * MS + LATENCY <= min(held) < max(held) <= 20 * MS + LATENCY
+    delayed = [time for time in times if time > LATENCY_NS]
+    assert 30 < len(delayed) < 70
+    assert 10 * NS_PER_MS + LATENCY_NS <= min(delayed) < max(delayed) <= 20 * NS_PER_MS + LATENCY_NS

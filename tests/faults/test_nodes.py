@@ -1,6 +1,6 @@
 """Crash, pause, clock, disk and operator faults, alone and overlapping.
 
-`fake_run.py` explains `FakeRun` and what it records. The entries of `run.calls` have these shapes:
+`FakeRun` applies `[[faults]]` tables, given as dicts, to fake nodes. `run.calls` lists what was done to those:
 
     (seconds, "crash", node)                          likewise "pause", "resume" and "cut_power"
     (seconds, "restart", node, disk mode, lost syncs)
@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from chaosctl.node.messages import Clock, Disconnect, Disk, Message, Operator
-from tests.faults.fake_run import WORKLOAD_END, FakeRun
+from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 CRASH = {"kind": "crash", "target": "n1"}
 PAUSE = {"kind": "pause", "target": "n1"}
@@ -24,30 +24,38 @@ def actions(run: FakeRun) -> list[str]:
     return [f"{seconds:g} {method} {node}" for seconds, method, node, *_ in run.calls]
 
 
-def bodies(run: FakeRun) -> list[Message]:
+def control_messages(run: FakeRun) -> list[Message]:
     """Return the control messages that nodes received."""
     return [arguments[0] for _, method, _, *arguments in run.calls if method == "send"]
 
 
-def affected(run: FakeRun) -> dict[str, int]:
+def affected_counts(run: FakeRun) -> dict[str, int]:
     """Return how many nodes each fault affected, by its name."""
     return {row.name: row.touched for row in run.rows if row.phase == "healed"}
+
+
+# Crashes, pauses and operator commands.
 
 
 def test_crashed_node_restarts_after_the_given_time() -> None:
     run = FakeRun({**CRASH, "at": "1s", "restart_after": "2s"}).end()
     assert run.calls == [(1, "crash", "n1"), (3, "restart", "n1", "keep", 0)]
-    assert affected(run) == {"crash": 1}
+    assert affected_counts(run) == {"crash": 1}
 
 
-@pytest.mark.parametrize(("keys", "restarted"), [({"duration": "4s"}, 4), ({}, WORKLOAD_END)])
-def test_crashed_node_restarts_when_the_fault_ends(keys: dict[str, str], restarted: int) -> None:
-    assert FakeRun({**CRASH, **keys}).end().calls[-1][:3] == (restarted, "restart", "n1")
+@pytest.mark.parametrize(
+    ("keys", "restart_s"),
+    [({"duration": "4s"}, 4), ({}, WORKLOAD_END_S)],
+    ids=["after its duration", "with the workload"],
+)
+def test_crashed_node_restarts_when_the_fault_ends(keys: dict[str, str], restart_s: int) -> None:
+    assert FakeRun({**CRASH, **keys}).end().calls[-1][:3] == (restart_s, "restart", "n1")
 
 
 @pytest.mark.parametrize(
     ("keys", "disk"),
     [({"disk": "wipe"}, ("wipe", 0)), ({"disk": "lose-tail", "lost": 3}, ("lose-tail", 3)), ({}, ("keep", 0))],
+    ids=["wipe", "lose-tail", "default"],
 )
 def test_restart_applies_the_disk_mode(keys: dict[str, Any], disk: tuple[str, int]) -> None:
     assert FakeRun({**CRASH, **keys}).end().calls[-1][3:] == disk
@@ -57,7 +65,7 @@ def test_overlapping_crashes_restart_once_with_the_worst_disk_mode() -> None:
     first = {**CRASH, "name": "first", "at": "1s", "duration": "2s", "disk": "wipe"}
     run = FakeRun(first, {**CRASH, "name": "second", "at": "2s", "duration": "3s"}).end()
     assert run.calls == [(1, "crash", "n1"), (5, "restart", "n1", "wipe", 0)]
-    assert affected(run) == {"first": 1, "second": 1}
+    assert affected_counts(run) == {"first": 1, "second": 1}
 
 
 def test_power_loss_applies_to_a_crashed_node() -> None:
@@ -69,26 +77,26 @@ def test_power_loss_applies_to_a_crashed_node() -> None:
 def test_nested_crash_has_no_effect() -> None:
     inner = {**CRASH, "name": "inner", "at": "2s", "duration": "1s"}
     run = FakeRun({**CRASH, "name": "outer", "at": "1s", "duration": "5s"}, inner).end()
-    assert affected(run) == {"inner": 0, "outer": 1}
+    assert affected_counts(run) == {"inner": 0, "outer": 1}
     assert actions(run) == ["1 crash n1", "6 restart n1"]
 
 
 def test_crash_cancels_a_pause() -> None:
     run = FakeRun({**PAUSE, "duration": "9s"}, {**CRASH, "at": "2s", "restart_after": "1s"}).end()
     assert actions(run) == ["0 pause n1", "2 crash n1", "3 restart n1"]
-    assert affected(run) == {"pause": 1, "crash": 1}
+    assert affected_counts(run) == {"pause": 1, "crash": 1}
 
 
 def test_pausing_a_crashed_node_has_no_effect() -> None:
     run = FakeRun(CRASH, {**PAUSE, "at": "1s", "duration": "1s"}).end()
-    assert actions(run) == ["0 crash n1", f"{WORKLOAD_END} restart n1"]
-    assert affected(run)["pause"] == 0
+    assert actions(run) == ["0 crash n1", f"{WORKLOAD_END_S} restart n1"]
+    assert affected_counts(run)["pause"] == 0
 
 
 def test_overlapping_pauses_resume_when_the_last_ends() -> None:
     run = FakeRun({**PAUSE, "name": "one", "duration": "3s"}, {**PAUSE, "name": "two", "at": "1s", "duration": "4s"})
     assert actions(run.end()) == ["0 pause n1", "5 resume n1"]
-    assert affected(run) == {"one": 1, "two": 1}
+    assert affected_counts(run) == {"one": 1, "two": 1}
 
 
 def test_operator_command_goes_once_to_each_running_node() -> None:
@@ -97,7 +105,10 @@ def test_operator_command_goes_once_to_each_running_node() -> None:
     body = Operator(command="promote", arguments={"to": "n2"})
     assert run.at(1).calls[1:] == [(1, "send", "n2", body), (1, "send", "n3", body)]
     assert run.history("operator") == [(1, "applied"), (1, "healed")]
-    assert affected(run) == {"operator": 2}
+    assert affected_counts(run) == {"operator": 2}
+
+
+# Clocks.
 
 
 def test_clock_is_reset_when_the_fault_ends() -> None:
@@ -114,7 +125,7 @@ def test_clock_offsets_add_and_rates_multiply() -> None:
         (0, 1, 2),
         (1, 10, 3),
         (2, 1, 2),
-        (WORKLOAD_END, 0, 1),
+        (WORKLOAD_END_S, 0, 1),
     ]
 
 
@@ -127,7 +138,7 @@ def test_restarted_node_keeps_the_offset_of_an_earlier_drift() -> None:
 def test_clock_fault_survives_a_crash() -> None:
     run = FakeRun({**CLOCK, "offset": "9s"}, {**CRASH, "target": "n2", "at": "1s", "restart_after": "1s"}).at(3)
     assert actions(run) == ["0 send n2", "1 crash n2", "2 restart n2", "2 send n2"]
-    assert bodies(run)[-1].offset == 9.0
+    assert control_messages(run)[-1].offset == 9.0
 
 
 def test_clock_fault_survives_an_exit() -> None:
@@ -146,6 +157,9 @@ def test_pause_does_not_survive_an_exit() -> None:
     assert actions(run.at(4)) == ["0 pause n2", "2 send n2"]
 
 
+# Disks and database servers.
+
+
 @pytest.mark.parametrize(
     ("keys", "body"),
     [
@@ -156,7 +170,7 @@ def test_pause_does_not_survive_an_exit() -> None:
 )
 def test_disk_fault_is_applied_and_reverted(keys: dict[str, str], body: dict[str, Any]) -> None:
     run = FakeRun({"kind": "disk", "target": "n3", "duration": "1s", **keys}).end()
-    assert bodies(run) == [Disk(**body), Disk(heal=True)]
+    assert control_messages(run) == [Disk(**body), Disk(heal=True)]
 
 
 def test_node_that_exited_restarts_when_the_disk_fault_ends() -> None:
@@ -171,20 +185,20 @@ def test_end_of_a_disk_fault_does_not_end_a_crash() -> None:
     assert [call for call in run.calls if call[1] == "restart"] == [(7, "restart", "n1", "keep", 0)]
 
 
-FROZEN = {"kind": "pause", "name": "frozen", "target": "n3", "at": "1s", "duration": "3s"}
-FAILING = {"kind": "disk", "name": "failing", "target": "n3", "mode": "fsync-error", "at": "2s"}
+PAUSE_OF_N3 = {"kind": "pause", "name": "frozen", "target": "n3", "at": "1s", "duration": "3s"}
+SYNC_ERROR_OF_N3 = {"kind": "disk", "name": "failing", "target": "n3", "mode": "fsync-error", "at": "2s"}
 
 
 def test_disk_fault_reaches_a_paused_node_when_it_resumes() -> None:
-    run = FakeRun(FROZEN, {**FAILING, "duration": "4s"}).end()
+    run = FakeRun(PAUSE_OF_N3, {**SYNC_ERROR_OF_N3, "duration": "4s"}).end()
     assert actions(run) == ["1 pause n3", "4 resume n3", "4 send n3", "6 send n3"]
-    assert affected(run) == {"frozen": 1, "failing": 1}
+    assert affected_counts(run) == {"frozen": 1, "failing": 1}
 
 
 def test_disk_fault_within_a_pause_has_no_effect() -> None:
-    run = FakeRun(FROZEN, {**FAILING, "duration": "1s"}).end()
-    assert bodies(run) == [Disk(heal=True)]
-    assert affected(run) == {"frozen": 1, "failing": 0}
+    run = FakeRun(PAUSE_OF_N3, {**SYNC_ERROR_OF_N3, "duration": "1s"}).end()
+    assert control_messages(run) == [Disk(heal=True)]
+    assert affected_counts(run) == {"frozen": 1, "failing": 0}
 
 
 def test_server_disk_stays_full_until_the_last_fault_ends() -> None:
@@ -192,10 +206,10 @@ def test_server_disk_stays_full_until_the_last_fault_ends() -> None:
     first = {**full, "name": "first", "at": "1s", "duration": "2s"}
     run = FakeRun(first, {**full, "name": "second", "at": "2s", "duration": "3s"}, servers=("n1-db",)).end()
     assert actions(run) == ["1 fill n1-db", "2 fill n1-db", "5 free n1-db"]
-    assert affected(run) == {"first": 1, "second": 1}
+    assert affected_counts(run) == {"first": 1, "second": 1}
 
 
 def test_node_is_notified_when_a_disconnect_starts_and_ends() -> None:
     run = FakeRun({"kind": "disconnect", "target": "n2-db", "duration": "2s"}, servers=("n2-db",)).end()
     assert [call[1:3] for call in run.calls] == [("send", "n2"), ("send", "n2")]
-    assert bodies(run) == [Disconnect(), Disconnect(heal=True)]
+    assert control_messages(run) == [Disconnect(), Disconnect(heal=True)]

@@ -1,7 +1,7 @@
 """Partitions: the links that each shape blocks, the sides of clients, and the recorded groups.
 
-A link is one direction between two nodes: (source, destination). `fake_run.py` explains `FakeRun` and what it
-records.
+A link is one direction between two nodes: (source, destination). `FakeRun` applies faults to the nodes n1 to n5, and
+`run.row("applied")` is what faults.jsonl says about the start of the partition.
 """
 
 from collections.abc import Container
@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from chaosctl.faults import partition as topology
+from chaosctl.faults.partition import ring_cuts
 from tests.faults.fake_run import FakeRun
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
@@ -33,7 +33,7 @@ def links_between(left: list[str], right: list[str]) -> set[tuple[str, str]]:
     return set(product(left, right)) | set(product(right, left))
 
 
-def heard_by(node: str, nodes: list[str], blocked: Container[tuple[str, str]]) -> frozenset[str]:
+def senders_reaching(node: str, nodes: list[str], blocked: Container[tuple[str, str]]) -> frozenset[str]:
     """Return the nodes whose messages reach `node`, including itself."""
     return frozenset(sender for sender in nodes if (sender, node) not in blocked)
 
@@ -42,6 +42,9 @@ def partition(**keys: Any) -> dict[str, Any]:
     """Return the table of a partition fault. Write `from_` for the key `from`."""
     table = {key.removesuffix("_"): value for key, value in keys.items()}
     return {"kind": "partition", **table}
+
+
+# Groups.
 
 
 def test_only_links_between_groups_are_blocked() -> None:
@@ -97,6 +100,9 @@ def test_clients_are_on_the_side_of_their_node() -> None:
     assert run.send("n2", "c1").dropped == "cut"
 
 
+# Shapes.
+
+
 @pytest.mark.parametrize(
     ("ends", "expected"),
     [
@@ -104,6 +110,7 @@ def test_clients_are_on_the_side_of_their_node() -> None:
         ({"from_": "leader"}, {("n3", other) for other in NODES if other != "n3"}),
         ({"to": ["n1", "n2"]}, set(product(["n3", "n4", "n5"], ["n1", "n2"]))),
     ],
+    ids=["from and to", "only from", "only to"],
 )
 def test_one_way_partition_blocks_one_direction(ends: dict[str, Any], expected: set[tuple[str, str]]) -> None:
     assert blocked_links(FakeRun(partition(shape="one-way", **ends)), leader="n3") == expected
@@ -117,7 +124,7 @@ def test_isolate_blocks_only_the_links_of_its_target() -> None:
 
 def test_bridge_connects_two_separated_halves() -> None:
     blocked = blocked_links(FakeRun(partition(shape="bridge", target="n3")))
-    assert len(blocked) == 8
+    assert len(blocked) == 2 * 2 * 2  # Two nodes on each side, in both directions.
     assert not any("n3" in link for link in blocked)
 
 
@@ -128,7 +135,7 @@ def test_star_keeps_only_the_links_of_its_centre() -> None:
 
 def test_chain_starts_at_its_target_and_links_neighbours() -> None:
     blocked = blocked_links(FakeRun(partition(shape="chain", target="n4")))
-    peers = {node: heard_by(node, NODES, blocked) - {node} for node in NODES}
+    peers = {node: senders_reaching(node, NODES, blocked) - {node} for node in NODES}
     assert len(peers["n4"]) == 1
     assert sorted(len(others) for others in peers.values()) == [1, 1, 2, 2, 2]
 
@@ -136,11 +143,14 @@ def test_chain_starts_at_its_target_and_links_neighbours() -> None:
 @given(st.integers(3, 9))
 def test_ring_gives_each_node_a_different_majority(total: int) -> None:
     ring = [f"n{number}" for number in range(total)]
-    cuts = topology.majorities_ring(ring)
-    peers = [heard_by(node, ring, cuts) for node in ring]
+    cuts = ring_cuts(ring)
+    peers = [senders_reaching(node, ring, cuts) for node in ring]
     assert {len(majority) for majority in peers} == {total // 2 + 1}
     assert len(set(peers)) == total
     assert all(node in majority for node, majority in zip(ring, peers, strict=True))
+
+
+# Partitions over time.
 
 
 def test_overlapping_partitions_heal_independently() -> None:

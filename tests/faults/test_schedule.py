@@ -1,7 +1,7 @@
 """The fault schedule: start and end times, triggers, sequences, and faults that never start.
 
 Each dict is a `[[faults]]` table. A trigger is its `when` or `until`. `run.history()` lists what happened to the
-faults as (seconds, phase). `fake_run.py` explains `FakeRun` and what it records.
+faults as (seconds, phase). `run.at(seconds)` advances the clock, and `run.end()` ends the workload.
 """
 
 from itertools import pairwise
@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from chaosctl.history.records import FaultRow
-from tests.faults.fake_run import WORKLOAD_END, FakeRun
+from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 PAUSE = {"kind": "pause", "target": "n1"}
 ISOLATE_LEADER = {"kind": "partition", "groups": [["leader"], ["rest"]]}
@@ -22,8 +22,11 @@ def start_times(run: FakeRun, name: str | None = None) -> list[float]:
     return [time for time, phase in run.history(name) if phase == "applied"]
 
 
-def between(low: str, high: str) -> dict[str, list[str]]:
+def random_between(low: str, high: str) -> dict[str, list[str]]:
     return {"random": [low, high]}
+
+
+# Planned times.
 
 
 def test_fault_is_recorded_before_it_is_applied() -> None:
@@ -34,7 +37,7 @@ def test_fault_is_recorded_before_it_is_applied() -> None:
 
 
 def test_fault_without_times_spans_the_workload() -> None:
-    assert FakeRun(PAUSE).end().history() == [(0, "applied"), (WORKLOAD_END, "healed")]
+    assert FakeRun(PAUSE).end().history() == [(0, "applied"), (WORKLOAD_END_S, "healed")]
 
 
 def test_fault_holds_for_its_duration() -> None:
@@ -54,7 +57,7 @@ def test_repeated_fault_without_a_count_goes_on_until_the_workload_ends() -> Non
 def test_fault_that_would_begin_after_the_workload_never_does() -> None:
     run = FakeRun({**PAUSE, "at": "25s"}).end()
     assert run.row("never").why == "the workload ended first"
-    assert run.at(30).history() == [(WORKLOAD_END, "never")]
+    assert run.at(30).history() == [(WORKLOAD_END_S, "never")]
 
 
 def test_after_counts_from_the_end_of_the_other_fault() -> None:
@@ -77,29 +80,35 @@ def test_fault_after_one_that_never_ended_never_begins() -> None:
 def test_random_times_are_seeded_and_within_range() -> None:
     table = {
         **PAUSE,
-        "at": between("1s", "2s"),
-        "every": between("3s", "4s"),
+        "at": random_between("1s", "2s"),
+        "every": random_between("3s", "4s"),
         "count": 3,
-        "duration": between("1s", "2s"),
+        "duration": random_between("1s", "2s"),
     }
-    one, same, other = (FakeRun(table, seed=seed).end().history() for seed in (1, 1, 2))
-    assert one == same != other
-    starts = [time for time, phase in one if phase == "applied"]
+    run = FakeRun(table, seed=1).end()
+
+    assert run.history() == FakeRun(table, seed=1).end().history()
+    assert run.history() != FakeRun(table, seed=2).end().history()
+    starts = start_times(run)
     assert 1 <= starts[0] <= 2
     assert all(3 <= later - earlier <= 4 for earlier, later in pairwise(starts))
 
 
 def test_random_times_do_not_depend_on_what_the_system_does() -> None:
-    late = {"name": "late", "kind": "pause", "target": "random", "at": between("9s", "15s"), "duration": "1s"}
-    quiet, busy = FakeRun(LEADER_CRASH, late), FakeRun(LEADER_CRASH, late)
+    late = {"name": "late", "kind": "pause", "target": "random", "at": random_between("9s", "15s"), "duration": "1s"}
+    quiet = FakeRun(LEADER_CRASH, late)
+    busy = FakeRun(LEADER_CRASH, late)
     busy.emit("n2", "became_leader")
     assert quiet.end().history("late") == busy.end().history("late")
 
 
+# Triggers.
+
+
 def test_fault_affects_the_message_that_triggers_it() -> None:
     run = FakeRun({"kind": "loss", "from": "n1", "when": THIRD_ACCEPT, "duration": "1s"})
-    deliveries = [run.send("n1", dest).dropped for dest in ("n2", "n3", "n4")]
-    assert deliveries == ["", "", "loss"]
+    drop_causes = [run.send("n1", dest).dropped for dest in ("n2", "n3", "n4")]
+    assert drop_causes == [None, None, "loss"]
 
 
 def test_trigger_with_both_ends_counts_per_link() -> None:
@@ -149,18 +158,21 @@ def test_default_target_is_the_triggering_node() -> None:
 
 
 def test_trigger_fires_with_its_probability() -> None:
-    fired = 0
-    for seed in range(200):
-        run = FakeRun({**PAUSE, "when": {"event": "decided", "probability": 0.3}}, seed=seed)
+    runs = [FakeRun({**PAUSE, "when": {"event": "decided", "probability": 0.3}}, seed=seed) for seed in range(200)]
+    for run in runs:
         run.emit("n1", "decided")
-        fired += bool(run.rows)
-    assert 40 < fired < 80
+
+    share_fired = sum(bool(run.rows) for run in runs) / len(runs)
+    assert 0.2 < share_fired < 0.4
 
 
 def test_unfired_trigger_is_reported_with_its_count() -> None:
     run = FakeRun({**PAUSE, "when": THIRD_ACCEPT})
     run.send("n1", "n2")
     assert run.end().row("never").why == 'it waits for "accept" message number 3 from n1, but only 1 matched'
+
+
+# Waiting for a target.
 
 
 def test_leader_fault_waits_for_a_leader() -> None:
@@ -178,13 +190,18 @@ def test_late_leader_does_not_extend_the_fault() -> None:
 
 
 @pytest.mark.parametrize(
-    ("table", "why"), [({"duration": "2s"}, "no node was leader while it was due"), ({}, "no node was leader")]
+    ("table", "why"),
+    [({"duration": "2s"}, "no node was leader while it was due"), ({}, "no node was leader")],
+    ids=["with a duration", "without one"],
 )
 def test_leader_fault_never_starts_without_a_leader(table: dict[str, str], why: str) -> None:
     run = FakeRun({**ISOLATE_LEADER, **table})
     assert run.end().row("never").why == why
     run.emit("n3", "became_leader")
-    assert run.history() == [(WORKLOAD_END, "never")]
+    assert run.history() == [(WORKLOAD_END_S, "never")]
+
+
+# The end of faults.
 
 
 def test_until_ends_the_fault_at_the_nth_message() -> None:
@@ -202,22 +219,25 @@ def test_until_ignores_the_event_that_started_the_fault() -> None:
 
 
 def test_active_faults_end_in_reverse_order() -> None:
-    run = FakeRun(
-        {**PAUSE, "name": "one"}, {**ISOLATE_LEADER, "groups": [["n1"], ["rest"]], "name": "two", "at": "1s"}
-    ).end()
+    partition = {"kind": "partition", "name": "two", "groups": [["n1"], ["rest"]], "at": "1s"}
+    run = FakeRun({**PAUSE, "name": "one"}, partition).end()
     assert [(row.name, row.phase) for row in run.rows[2:]] == [("two", "healed"), ("one", "healed")]
 
 
 def test_interruption_ends_faults_once_and_starts_no_more() -> None:
     run = FakeRun({**PAUSE, "duration": "9s"}, {**PAUSE, "name": "later", "at": "8s"}).end(5)
     run.schedule.end_load()
-    assert run.at(WORKLOAD_END).history() == [(0, "applied"), (5, "healed"), (5, "never")]
+    assert run.at(WORKLOAD_END_S).history() == [(0, "applied"), (5, "healed"), (5, "never")]
+
+
+# What the schedule records and asks for.
 
 
 def test_occurrences_are_numbered_across_faults() -> None:
-    run = FakeRun(
-        {**PAUSE, "every": "5s", "count": 2, "duration": "1s"}, {**ISOLATE_LEADER, "groups": [["n2"]], "at": "2s"}
-    ).end()
+    two_pauses = {**PAUSE, "every": "5s", "count": 2, "duration": "1s"}
+    partition_between_them = {"kind": "partition", "groups": [["n2"]], "at": "2s"}
+    run = FakeRun(two_pauses, partition_between_them).end()
+
     phases = {(row.name, row.occurrence): [] for row in run.rows}
     for row in run.rows:
         phases[row.name, row.occurrence].append(row.phase)
@@ -236,7 +256,6 @@ def test_wanted_types_cover_when_and_until() -> None:
 
 
 def test_rows_round_trip_through_json() -> None:
-    run = FakeRun(
-        {"kind": "delay", "amount": between("1s", "2s"), "match": {"message": "accept"}}, ISOLATE_LEADER
-    ).end()
+    delay = {"kind": "delay", "amount": random_between("1s", "2s"), "match": {"message": "accept"}}
+    run = FakeRun(delay, ISOLATE_LEADER).end()
     assert msgspec.json.decode(msgspec.json.encode(run.rows), type=list[FaultRow]) == run.rows

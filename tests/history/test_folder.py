@@ -1,4 +1,8 @@
-"""Creating the folder of a run, and writing JSON files into it."""
+"""Creating the folder of a run, and writing JSON files into it.
+
+A run gets the folder `results/<experiment>/<time>-<seed>`, and `latest` beside it points at the newest run. Most tests
+use `tmp_path` as the results folder, and an experiment called "x".
+"""
 
 import json
 from pathlib import Path
@@ -9,37 +13,38 @@ import pytest
 from chaosctl.errors import RunError
 from chaosctl.history import folder
 
+SEED = 7
 STARTED = "2026-07-01T12:00:00Z"
 
 
 def test_a_run_gets_a_folder_named_after_experiment_time_and_seed(tmp_path):
-    path = folder.create(tmp_path / "results", "leader-crash", 7, STARTED)
-    assert path.relative_to(tmp_path) == Path("results/leader-crash/2026-07-01T120000Z-7")
+    path = folder.create_run_folder(tmp_path / "results", "leader-crash", SEED, STARTED)
+    assert path.relative_to(tmp_path) == Path(f"results/leader-crash/2026-07-01T120000Z-{SEED}")
     assert path.is_dir()
 
 
 def test_simultaneous_runs_get_distinct_folders(tmp_path):
-    path = {folder.create(tmp_path, "x", 7, STARTED) for _ in range(3)}
-    assert len(path) == 3
+    paths = {folder.create_run_folder(tmp_path, "x", SEED, STARTED) for _ in range(3)}
+    assert len(paths) == 3
 
 
 def test_latest_leads_to_the_newest_run(tmp_path):
     for seed in (1, 2):
-        newest = folder.create(tmp_path, "x", seed, STARTED)
+        newest = folder.create_run_folder(tmp_path, "x", seed, STARTED)
     assert (tmp_path / "x" / "latest").resolve() == newest.resolve()
     assert not list((tmp_path / "x").glob(".latest*"))
 
 
 def test_latest_falls_back_to_a_text_file(tmp_path, monkeypatch):
     monkeypatch.setattr(Path, "symlink_to", Mock(side_effect=OSError("not supported")))
-    path = folder.create(tmp_path, "x", 1, STARTED)
+    path = folder.create_run_folder(tmp_path, "x", SEED, STARTED)
     assert (tmp_path / "x" / "latest").read_text().strip() == path.name
 
 
 def test_a_folder_called_latest_stops_no_run(tmp_path):
     (tmp_path / "x" / "latest").mkdir(parents=True)
     (tmp_path / "x" / "latest" / "something").touch()
-    assert folder.create(tmp_path, "x", 1, STARTED).is_dir()
+    assert folder.create_run_folder(tmp_path, "x", SEED, STARTED).is_dir()
 
 
 @pytest.mark.parametrize(
@@ -47,7 +52,7 @@ def test_a_folder_called_latest_stops_no_run(tmp_path):
 )
 def test_names_cannot_escape_the_results_folder(tmp_path, name):
     results = tmp_path / "results"
-    path = folder.create(results, name, 1, STARTED)
+    path = folder.create_run_folder(results, name, SEED, STARTED)
     assert path.resolve().parent.parent == results.resolve()
     assert not path.parent.name.startswith((".", "-"))
 
@@ -55,7 +60,7 @@ def test_names_cannot_escape_the_results_folder(tmp_path, name):
 def test_unwritable_results_are_a_run_error(tmp_path):
     (tmp_path / "results").write_text("a file, not a folder")
     with pytest.raises(RunError, match="results/x cannot be written"):
-        folder.create(tmp_path / "results", "x", 1, STARTED)
+        folder.create_run_folder(tmp_path / "results", "x", SEED, STARTED)
 
 
 def test_json_is_replaced_atomically(tmp_path):

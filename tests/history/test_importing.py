@@ -10,6 +10,7 @@ import gzip
 import pytest
 
 from chaosctl.errors import BadInput
+from chaosctl.history.history_builder import MAX_DIAGNOSTICS
 from chaosctl.history.importing import import_history
 
 EDN = """{:process 0, :type :invoke, :f :write, :value 1, :time 5}
@@ -37,27 +38,30 @@ JSONL = """{"index":0,"time":12,"process":0,"type":"invoke","f":"read","value":[
 
 
 @pytest.fixture
-def read(tmp_path):
-    """Read a text as a history."""
+def import_text(tmp_path):
+    """Return a function that writes text or bytes to a file, and imports it."""
 
-    def read_text(text, name="history.edn"):
+    def write_and_import(text, name="history.edn"):
         path = tmp_path / name
         path.write_bytes(text if isinstance(text, bytes) else text.encode())
         return import_history(path)
 
-    return read_text
+    return write_and_import
 
 
-def rows(imported):
+def rows_of(imported):
     """Return the imported rows as (process, type, f, value)."""
     return [(row.process, row.type, row.f, row.value) for row in imported.recording.operations]
 
 
-def test_edn_is_read_row_by_row_with_its_times(read):
-    imported = read(EDN)
-    assert rows(imported)[:2] == [(0, "invoke", "write", 1), (1, "invoke", "read", None)]
-    last = imported.recording.operations[-1]
-    assert (last.time, last.type, last.error) == (11, "info", ["timeout", "no answer"])
+# Valid histories.
+
+
+def test_edn_is_read_row_by_row_with_its_times(import_text):
+    imported = import_text(EDN)
+    assert rows_of(imported)[:2] == [(0, "invoke", "write", 1), (1, "invoke", "read", None)]
+    last_row = imported.recording.operations[-1]
+    assert (last_row.time, last_row.type, last_row.error) == (11, "info", ["timeout", "no answer"])
     assert imported.has_times
 
 
@@ -72,34 +76,47 @@ def test_edn_is_read_row_by_row_with_its_times(read):
         ("[99999999999999999999 007 1/2 2N]", [99999999999999999999, 7, "1/2", 2]),
     ],
 )
-def test_commas_in_edn_are_optional(read, value, expected):
+def test_commas_in_edn_are_optional(import_text, value, expected):
     with_commas = "{:process 0, :type :invoke, :f :a, :value %s}" % value  # noqa: UP031 - the text has braces.
-    without = with_commas.replace(", :type", " :type")
-    assert rows(read(with_commas)) == rows(read(without)) == [(0, "invoke", "a", expected)]
+    without_commas = with_commas.replace(", :type", " :type")
+    assert rows_of(import_text(with_commas)) == rows_of(import_text(without_commas)) == [(0, "invoke", "a", expected)]
 
 
 @pytest.mark.parametrize("form", ["[{}]", "({})", "#jepsen.history/History [{}]"])
-def test_edn_may_be_one_vector_of_rows(read, form):
-    assert rows(read(form.format(EDN))) == rows(read(EDN))
+def test_edn_may_be_one_vector_of_rows(import_text, form):
+    assert rows_of(import_text(form.format(EDN))) == rows_of(import_text(EDN))
 
 
-def test_rows_may_be_tagged_and_hold_transactions(read):
+def test_rows_may_be_tagged_and_hold_transactions(import_text):
     text = "#jepsen.history.Op{:process 3 :type :invoke :f :txn :value [[:r :x nil] [:w :y 2]]}"
-    assert rows(read(text)) == [(3, "invoke", "txn", [["r", "x", None], ["w", "y", 2]])]
+    assert rows_of(import_text(text)) == [(3, "invoke", "txn", [["r", "x", None], ["w", "y", 2]])]
 
 
-def test_a_jepsen_log_includes_nemesis_faults(read):
-    imported = read(LOG)
-    assert rows(imported)[0] == (0, "invoke", "cas", [0, 3])
-    assert rows(imported)[-1] == (2, "info", "write", "timed-out")
+def test_a_jepsen_log_includes_nemesis_faults(import_text):
+    imported = import_text(LOG)
+    assert rows_of(imported)[0] == (0, "invoke", "cas", [0, 3])
+    assert rows_of(imported)[-1] == (2, "info", "write", "timed-out")
     assert [(row.phase, row.occurrence) for row in imported.recording.faults] == [("applied", 0), ("healed", 0)]
     assert not imported.has_times
 
 
-def test_nemesis_faults_end_by_name(read):
+def test_damaged_gzip_data_is_bad_input(import_text):
+    header = gzip.compress(b"")[:10]
+    with pytest.raises(BadInput, match="damaged"):
+        import_text(header + b"\xff" * 20)
+
+
+def test_a_compressed_history_is_never_cut_short(import_text, monkeypatch):
+    monkeypatch.setattr("chaosctl.history.importing.MAX_DECOMPRESSED_BYTES", len(EDN))
+    with pytest.raises(BadInput, match="too large"):
+        import_text(gzip.compress(2 * EDN.encode()))
+
+
+def test_nemesis_faults_end_by_name(import_text):
     nemesis = "{{:process :nemesis :type :info :f :{}}}\n"
-    steps = ("start-partition", "start-partition", "kill", "stop-partition", "start")  # Each row comes twice, or once.
-    faults = read(EDN + "".join(nemesis.format(step) for step in steps)).recording.faults
+    # Each row comes twice, or once.
+    steps = ("start-partition", "start-partition", "kill", "stop-partition", "start", "start")
+    faults = import_text(EDN + "".join(nemesis.format(step) for step in steps)).recording.faults
     assert [(row.name, row.phase) for row in faults] == [
         ("partition", "applied"),
         ("kill", "applied"),
@@ -108,18 +125,18 @@ def test_nemesis_faults_end_by_name(read):
     ]
 
 
-def test_a_store_with_keys_begins_with_empty_texts(read):
-    imported = read(KEYED_EDN)
-    assert rows(imported)[0] == (0, "invoke", "append", ["0", 'x "0" y'])
+def test_a_store_with_keys_begins_with_empty_texts(import_text):
+    imported = import_text(KEYED_EDN)
+    assert rows_of(imported)[0] == (0, "invoke", "append", ["0", 'x "0" y'])
     assert imported.initial == ""
 
 
 @pytest.mark.parametrize("process", ['"reader"', ":reader", "1.0", "true", "nil", ""])
-def test_every_process_but_the_nemesis_is_a_client(read, process):
+def test_every_process_but_the_nemesis_is_a_client(import_text, process):
     field = f":process {process} " if process else ""
     invocation = f"{{{field}:type :invoke :f :read :value nil}}\n"
     completion = f"{{{field}:type :ok :f :read :value 7}}\n"
-    imported = read(EDN + invocation + completion)
+    imported = import_text(EDN + invocation + completion)
 
     invoked, completed = imported.recording.operations[-2:]
     assert (invoked.type, invoked.value) == ("invoke", None)
@@ -129,30 +146,30 @@ def test_every_process_but_the_nemesis_is_a_client(read, process):
     assert imported.recording.faults == []
 
 
-def test_text_and_number_are_two_processes(read):
-    rows = '{:process 1 :type :invoke :f :read}\n{:process "1" :type :invoke :f :read}\n'
-    first, second = read(rows).recording.operations
+def test_text_and_number_are_two_processes(import_text):
+    text = '{:process 1 :type :invoke :f :read}\n{:process "1" :type :invoke :f :read}\n'
+    first, second = import_text(text).recording.operations
     assert (first.process, first.client, second.client) == (1, "", '"1"')
     assert second.process != 1
 
 
-TXNS = """{:type :ok, :value [[:append :x 1] [:r :y [1]]]}
+ELLE_SHORT_FORM = """{:type :ok, :value [[:append :x 1] [:r :y [1]]]}
 {:type :ok, :value [[:append :y 1]]}
 """
 
 
-def test_transactions_need_neither_a_name_nor_a_process_nor_an_invocation(read):
-    imported = read(TXNS)
+def test_transactions_need_neither_a_name_nor_a_process_nor_an_invocation(import_text):
+    imported = import_text(ELLE_SHORT_FORM)
     operations = imported.recording.operations
     assert [(row.type, row.f) for row in operations] == [("invoke", "txn")] * 2 + [("ok", "txn")] * 2
     assert len({row.process for row in operations}) == 2
-    assert len(imported.notes) == 2
+    assert len(imported.notes) == 2  # One about the missing names, one about the missing invocations.
 
 
-def test_a_missing_invocation_is_placed_as_early_as_possible(read):
+def test_a_missing_invocation_is_placed_as_early_as_possible(import_text):
     row = "{{:process {} :type :ok :f :write :value {}}}\n"
-    imported = read(row.format(0, 1) + row.format(1, 2) + row.format(0, 3))
-    assert [(process, type_, value) for process, type_, _f, value in rows(imported)] == [
+    imported = import_text(row.format(0, 1) + row.format(1, 2) + row.format(0, 3))
+    assert [(process, type_, value) for process, type_, _f, value in rows_of(imported)] == [
         (0, "invoke", 1),
         (1, "invoke", 2),
         (0, "ok", 1),
@@ -165,93 +182,104 @@ def test_a_missing_invocation_is_placed_as_early_as_possible(read):
 @pytest.mark.parametrize(
     "form", ["#:op{:process 3 :type :invoke :f :read}", "{:op/process 3 :op/type :invoke :op/f :read}"]
 )
-def test_a_row_may_be_a_map_in_a_namespace(read, form):
-    assert rows(read(form)) == [(3, "invoke", "read", None)]
+def test_a_row_may_be_a_map_in_a_namespace(import_text, form):
+    assert rows_of(import_text(form)) == [(3, "invoke", "read", None)]
 
 
-def test_json_needs_neither_index_nor_time(read):
+def test_json_needs_neither_index_nor_time(import_text):
     lines = ['{"process":"a","type":"invoke","f":"read"}', '{"process":"nemesis","type":"info","f":"start"}']
     lines.append('{"process":"a","type":"ok","f":"read","value":5}')
     for text in ("\n".join(lines), f"[{', '.join(lines)}]", gzip.compress("\n".join(lines).encode())):
-        imported = read(text, "history.json")
-        assert rows(imported) == [(-1, "invoke", "read", None), (-1, "ok", "read", 5)]
+        imported = import_text(text, "history.json")
+        assert rows_of(imported) == [(-1, "invoke", "read", None), (-1, "ok", "read", 5)]
         assert [fault.name for fault in imported.recording.faults] == ["nemesis"]
         assert imported.recording.complete
 
 
-def test_a_separate_key_alone_does_not_imply_empty_initial_text(read):
+def test_a_separate_key_alone_does_not_imply_empty_initial_text(import_text):
     row = '{{"process":0,"type":"{}","f":"{}","key":"x","value":null}}\n'
     for f in ("read", "get"):
-        assert read(row.format("invoke", f) + row.format("ok", f), "history.json").initial is None
+        assert import_text(row.format("invoke", f) + row.format("ok", f), "history.json").initial is None
 
 
-def test_a_byte_order_mark_is_ignored(read):
-    assert rows(read("\ufeff" + EDN)) == rows(read(EDN.encode("utf-16"))) == rows(read(EDN))
+def test_a_byte_order_mark_is_ignored(import_text):
+    assert (
+        rows_of(import_text("\ufeff" + EDN)) == rows_of(import_text(EDN.encode("utf-16"))) == rows_of(import_text(EDN))
+    )
 
 
-def test_named_and_negative_processes_stay_distinct(read):
-    both = read("{:process -1 :type :invoke :f :read}\n{:process a :type :invoke :f :read}").recording.operations
-    assert both[0].process == -1 != both[1].process
+def test_named_and_negative_processes_stay_distinct(import_text):
+    operations = import_text(
+        "{:process -1 :type :invoke :f :read}\n{:process a :type :invoke :f :read}"
+    ).recording.operations
+    assert operations[0].process == -1 != operations[1].process
 
 
-def test_invocation_inherits_node_and_final_from_its_completion(read):
+def test_invocation_inherits_node_and_final_from_its_completion(import_text):
     lines = [
         '{"process":0,"type":"invoke","f":"read"}',
         '{"process":0,"type":"ok","f":"read","node":"n1","final":true}',
     ]
-    invoked, completed = read("\n".join(lines), "history.json").recording.operations
+    invoked, completed = import_text("\n".join(lines), "history.json").recording.operations
     assert (invoked.node, invoked.final) == (completed.node, completed.final) == ("n1", True)
 
 
-def test_a_read_in_a_transaction_may_omit_its_value(read):
+def test_a_read_in_a_transaction_may_omit_its_value(import_text):
     text = "{:process 1 :type :invoke :value [[:r x] [:append y 1]]}\n"
     text += "{:process 1 :type :ok :value [[:r x [2]] [:append y 1]]}"
-    assert rows(read(text)) == [
+    assert rows_of(import_text(text)) == [
         (1, "invoke", "txn", [["r", "x", None], ["append", "y", 1]]),
         (1, "ok", "txn", [["r", "x", [2]], ["append", "y", 1]]),
     ]
 
 
-def test_json_may_take_several_lines_for_a_row(read):
+def test_json_may_take_several_lines_for_a_row(import_text):
     row = '{\n  "process": 3,\n  "type": "invoke",\n  "f": "read"\n}\n'
-    assert rows(read(row, "history.json")) == rows(read(f"[\n{row}]", "history.json")) == [(3, "invoke", "read", None)]
+    assert (
+        rows_of(import_text(row, "history.json"))
+        == rows_of(import_text(f"[\n{row}]", "history.json"))
+        == [(3, "invoke", "read", None)]
+    )
 
 
-def test_a_stack_trace_does_not_change_the_detected_format(read):
+def test_a_stack_trace_does_not_change_the_detected_format(import_text):
     text = '{:process 0 :type :invoke :f :read :error {:trace [[jepsen.util$await_fn invoke "util.clj" 436]]}}'
-    assert rows(read(text)) == [(0, "invoke", "read", None)]
+    assert rows_of(import_text(text)) == [(0, "invoke", "read", None)]
 
 
-def test_a_log_may_contain_free_text(read):
+def test_a_log_may_contain_free_text(import_text):
     start = "2022-11-11 15:14:20,037{GMT}\tWARN\t[jepsen worker 1] jepsen.util: "
     error = "SocketException: can't write \"x (Broken pipe)"
     lines = ["1\t:invoke\t:cas\t[9 [0 1]]", "Ignoring exception while closing", f"1\t:info\t:cas\t[9 [0 1]]\t{error}"]
-    operations = read("\n".join(start + line for line in lines)).recording.operations
+    operations = import_text("\n".join(start + line for line in lines)).recording.operations
     assert [(row.type, row.value, row.error) for row in operations] == [
         ("invoke", [9, [0, 1]], None),
         ("info", [9, [0, 1]], [error]),
     ]
 
 
-def test_unrelated_log_lines_are_skipped(read):
+def test_unrelated_log_lines_are_skipped(import_text):
     line = "2024-05-01 10:00:00,12{{GMT}}\tINFO\t[jepsen worker 0] jepsen.util: 0\t{}\t:read\t{}\n"
     other = "2024-05-01 10:00:00,11{GMT}\tINFO\t[main] jepsen.core: Running test\n"
-    assert rows(read(other + line.format(":invoke", "nil") + other + line.format(":ok", "3"))) == [
+    assert rows_of(import_text(other + line.format(":invoke", "nil") + other + line.format(":ok", "3"))) == [
         (0, "invoke", "read", None),
         (0, "ok", "read", 3),
     ]
 
 
-def test_native_history_includes_its_faults_file(read, tmp_path):
+def test_native_history_includes_its_faults_file(import_text, tmp_path):
     fault = '{"time":5,"occurrence":0,"name":"split","kind":"partition","phase":"applied"}\n'
     (tmp_path / "faults.jsonl").write_text(fault)
-    imported = read(JSONL, "history.jsonl")
-    assert rows(imported)[-1] == (0, "ok", "read", [1, 7])
+    imported = import_text(JSONL, "history.jsonl")
+    assert rows_of(imported)[-1] == (0, "ok", "read", [1, 7])
     assert imported.recording.faults[0].name == "split"
 
 
+# Invalid and hostile files.
+
+
 @pytest.mark.parametrize(
-    ("text", "line", "what"),
+    ("text", "line", "message"),
     [
         ("", None, "no operation"),
         ("hello", 1, "not a history"),
@@ -280,33 +308,34 @@ def test_native_history_includes_its_faults_file(read, tmp_path):
         (JSONL.replace('"ok"', '"okay"'), 2, "unknown type 'okay'"),
         (JSONL + JSONL, 3, "index 0 follows 1, but indexes must increase"),
     ],
+    ids=lambda value: str(value)[-40:],
 )
-def test_an_invalid_history_is_reported_with_its_line(read, text, line, what):
+def test_an_invalid_history_is_reported_with_its_line(import_text, text, line, message):
     with pytest.raises(BadInput) as raised:
-        read(text)
+        import_text(text)
     diagnostic = raised.value.diagnostics[0]
-    assert what in diagnostic.what
+    assert message in diagnostic.what
     assert line in (None, diagnostic.line)
 
 
-def test_errors_are_reported_together_up_to_a_limit(read):
+def test_errors_are_reported_together_up_to_a_limit(import_text):
     with pytest.raises(BadInput) as raised:
-        read("{:process 0 :type :x :f :read}\n" * 500)
-    assert len(raised.value.diagnostics) == 20
+        import_text("{:process 0 :type :x :f :read}\n" * 500)
+    assert len(raised.value.diagnostics) == MAX_DIAGNOSTICS
 
 
-def test_an_error_contains_no_control_characters(read):
+def test_an_error_contains_no_control_characters(import_text):
     with pytest.raises(BadInput) as raised:
-        read("{:process 0 :type :x :f \x1b[31m}")
+        import_text("{:process 0 :type :x :f \x1b[31m}")
     assert "\x1b" not in str(raised.value)
 
 
-def test_any_number_of_tags_is_dropped(read):
-    imported = read(EDN.replace(":value 1", ":value " + "#tag " * 5000 + "1"))
+def test_any_number_of_tags_is_dropped(import_text):
+    imported = import_text(EDN.replace(":value 1", ":value " + "#tag " * 5000 + "1"))
     assert imported.recording.operations[0].value == 1
 
 
 @pytest.mark.parametrize("value", ["nil", "7", "{:a 1}"])
-def test_a_get_without_a_key_may_follow_rows_with_keys(read, value):
+def test_a_get_without_a_key_may_follow_rows_with_keys(import_text, value):
     get = f"{{:process 1 :type :invoke :f :get}}\n{{:process 1 :type :ok :f :get :value {value}}}"
-    assert read(KEYED_EDN + get).recording.operations[4].type == "ok"
+    assert import_text(KEYED_EDN + get).recording.operations[4].type == "ok"

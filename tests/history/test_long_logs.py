@@ -13,15 +13,19 @@ import pytest
 from chaosctl.errors import BadInput
 from chaosctl.history.event_index import ROWS_PER_BLOCK
 from chaosctl.history.events import node_events, was_emitted
-from chaosctl.history.folder import MESSAGES, read_recording
+from chaosctl.history.folder import MESSAGES_FILE
 from chaosctl.history.log_files import is_torn
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import Event, MessageRow
-from tests.checkers.stories import declare
+from chaosctl.history.records import EventRow, MessageRow
+from chaosctl.history.stored_run import read_recording
+from tests.checkers.recording_builder import make_run_info
+
+BOMB_BYTES = 2_000_000
+"""So many spaces compress far better than a reader allows."""
 
 
-def message_ids(folder):
-    return [row.id for row in read_recording(folder, declare()).messages()]
+def read_message_ids(folder):
+    return [row.id for row in read_recording(folder, make_run_info()).messages()]
 
 
 def flush_message(recorder, number, text=""):
@@ -40,45 +44,47 @@ def recorder(tmp_path):
 def test_gzip_reads_a_log_that_was_never_closed(recorder, tmp_path, count):
     for number in range(count):
         flush_message(recorder, number)
-    assert len(subprocess.check_output(["gzip", "-dc", tmp_path / MESSAGES]).splitlines()) == count
+    assert len(subprocess.check_output(["gzip", "-dc", tmp_path / MESSAGES_FILE]).splitlines()) == count
 
 
 def test_a_log_cut_inside_a_write_is_torn_and_keeps_earlier_rows(recorder, tmp_path):
-    path = tmp_path / MESSAGES
+    path = tmp_path / MESSAGES_FILE
     flush_message(recorder, 1)
-    first_bytes = path.stat().st_size
+    first_member_bytes = path.stat().st_size
     flush_message(recorder, 2)
-    whole = path.read_bytes()
-    for length in range(first_bytes + 2, len(whole)):  # A member is recognised by its first two bytes.
-        path.write_bytes(whole[:length])
-        assert message_ids(tmp_path) in ([1], [1, 2])
+    content = path.read_bytes()
+    for length in range(first_member_bytes + 2, len(content)):  # A member is recognised by its first two bytes.
+        path.write_bytes(content[:length])
+        assert read_message_ids(tmp_path) in ([1], [1, 2])
         assert is_torn(path)
 
 
 def test_a_decompression_bomb_is_rejected(tmp_path):
-    (tmp_path / MESSAGES).write_bytes(gzip.compress(b" " * 2_000_000))
+    (tmp_path / MESSAGES_FILE).write_bytes(gzip.compress(b" " * BOMB_BYTES))
     with pytest.raises(BadInput, match="expands"):
-        message_ids(tmp_path)
+        read_message_ids(tmp_path)
 
 
 def test_a_repetitive_message_is_not_taken_for_a_bomb(recorder, tmp_path):
-    flush_message(recorder, 1, " " * 2_000_000)
-    assert message_ids(tmp_path) == [1]
+    flush_message(recorder, 1, " " * BOMB_BYTES)
+    assert read_message_ids(tmp_path) == [1]
 
 
 def test_many_events_keep_their_order_in_little_memory(recorder):
-    rows = [
-        Event(time=0, node="n1", event="often" if number % 1000 else "rare", id=f"n1/0/{number}", fields={"n": number})
-        for number in range(2 * ROWS_PER_BLOCK + 100)
-    ]
+    rows = []
+    for number in range(2 * ROWS_PER_BLOCK + 100):  # Two compressed blocks, and a part of a third.
+        name = "often" if number % 1000 else "rare"
+        rows.append(EventRow(time=0, node="n1", event=name, id=f"n1/0/{number}", fields={"n": number}))
     for row in rows:
         recorder.event(row)
+
     tracemalloc.start()
     try:
-        recording = recorder.recording(declare())
+        recording = recorder.recording(make_run_info())
         assert was_emitted(recording, "rare")
         held_bytes, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
+
     assert held_bytes / len(rows) < 100, "an hour of Raft has 3.6 million events"
     assert node_events(recording, "rare", "often") == rows

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
+from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 
 ABORTS = [
     MeasuredValue(value=0.1, extra={"type": "timeout"}),
@@ -10,7 +10,7 @@ ABORTS = [
     MeasuredValue(value=None, phase="after"),
     MeasuredValue(value=0.25, samples=4),
 ]
-METRICS = RunMetrics({"abort-rate": Measured(unit="share", values=ABORTS)})
+METRICS = RunMetrics({"abort-rate": MeasuredMetric(unit="share", values=ABORTS)})
 
 
 @pytest.mark.parametrize(("selection", "value"), [({}, 0.25), ({"phase": "faults"}, 0.5), ({"type": "timeout"}, 0.1)])

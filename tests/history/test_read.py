@@ -10,25 +10,26 @@ import pytest
 
 from chaosctl.errors import BadInput
 from chaosctl.history import folder
-from chaosctl.history.folder import find_runs, read_run
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import Event, MessageRow, Operation
-from tests.checkers.stories import declare
+from chaosctl.history.records import EventRow, MessageRow, Operation
+from chaosctl.history.run_lookup import find_runs
+from chaosctl.history.stored_run import read_run
+from tests.checkers.recording_builder import make_run_info
 from tests.logs import read_log, write_log
 
-DECLARED = declare(nodes=2, placement={"voter": ("n1",)})
+RUN_INFO = make_run_info(nodes=2, placement={"voter": ("n1",)})
 
 
 def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", **overrides):
     """Store three operations, an event and a message, and return the folder. `overrides` go into run.json."""
-    path = folder.create(results, experiment, seed, started)
+    path = folder.create_run_folder(results, experiment, seed, started)
     recorder = Recorder.to_folder(path)
     for index in range(3):
         recorder.operation(Operation(index=index, time=index, process=index, type="invoke", f="read"))
-    recorder.event(Event(time=1, node="n1", event="voted", id="n1/0/0"))
+    recorder.event(EventRow(time=1, node="n1", event="voted", id="n1/0/0"))
     recorder.message(MessageRow(time=1, id=1, status="dropped", why="cut"))
     recorder.close()
-    content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(DECLARED)} | overrides
+    content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(RUN_INFO)} | overrides
     folder.write_json(path / "run.json", content)
     return path
 
@@ -43,13 +44,16 @@ def read_error(path):
     """Return the only diagnostic that reading the run at `path` raises."""
     with pytest.raises(BadInput) as raised:
         list(read_run(path).recording.messages())
-    [found] = raised.value.diagnostics
-    return found
+    [diagnostic] = raised.value.diagnostics
+    return diagnostic
+
+
+# Reading a run.
 
 
 def test_a_run_is_read_as_it_was_recorded(run):
     stored = read_run(run)
-    assert stored.recording.info == DECLARED
+    assert stored.recording.info == RUN_INFO
     assert len(stored.recording.operations) == 3
     assert [row.why for row in stored.recording.messages()] == ["cut"]
     assert (stored.recording.complete, stored.recording.notes) == (True, [])
@@ -77,12 +81,16 @@ def test_a_truncated_line_marks_the_run_incomplete(run):
 
 def test_a_file_truncated_anywhere_keeps_its_complete_rows(run):
     path = run / "history.jsonl"
-    whole = path.read_bytes()
-    for length in range(len(whole)):
-        path.write_bytes(whole[:length])
+    content = path.read_bytes()
+    for length in range(len(content)):
+        truncated = content[:length]
+        path.write_bytes(truncated)
+
         recording = read_run(run).recording
-        assert len(recording.operations) in {whole[:length].count(b"\n"), whole[:length].count(b"\n") + 1}
-        assert recording.complete == (length == 0 or whole[:length].endswith(b"\n"))
+
+        complete_lines = truncated.count(b"\n")
+        assert len(recording.operations) in {complete_lines, complete_lines + 1}  # A row may lack only its newline.
+        assert recording.complete == (length == 0 or truncated.endswith(b"\n"))
 
 
 def test_an_interrupted_run_is_marked(tmp_path):
@@ -93,35 +101,44 @@ def test_an_interrupted_run_is_marked(tmp_path):
 
 @pytest.mark.parametrize("file", ["history.jsonl", "events.jsonl.gz", "faults.jsonl", "messages.jsonl.gz"])
 @pytest.mark.parametrize(
-    "line", [b"{]", b"\xff\xfe", b"[1]", b'{"time":"soon"}', b"", b"null", b'{"time":0,"fields":{"a":' + b"[" * 100_000]
+    "line",
+    [
+        pytest.param(b"{]", id="not JSON"),
+        pytest.param(b"\xff\xfe", id="not UTF-8"),
+        pytest.param(b"[1]", id="a list"),
+        pytest.param(b'{"time":"soon"}', id="a field of the wrong type"),
+        pytest.param(b"", id="empty"),
+        pytest.param(b"null", id="null"),
+        pytest.param(b'{"time":0,"fields":{"a":' + b"[" * 100_000, id="too deep"),
+    ],
 )
 def test_an_invalid_row_is_reported_with_its_line(run, file, line):
     path = run / file
-    good = read_log(path).splitlines(keepends=True)
-    write_log(path, b"".join([*good, line + b"\n", *good]))
-    found = read_error(run)
-    assert (found.file, found.line) == (str(path), len(good) + 1)
-    assert file in found.what
+    valid_lines = read_log(path).splitlines(keepends=True)
+    write_log(path, b"".join([*valid_lines, line + b"\n", *valid_lines]))
+    diagnostic = read_error(run)
+    assert (diagnostic.file, diagnostic.line) == (str(path), len(valid_lines) + 1)
+    assert file in diagnostic.what
 
 
 @pytest.mark.parametrize(
     ("content", "line"),
     [
-        (b'{\n "format": 1,\n oops}', 3),
-        (b"", 1),
-        (b"\xff", 1),
-        (b"[]", 1),
-        (b"{}", 1),
-        (b'{"declared": {}}', 1),
-        (b'{"declared": {"nodes": 3}}', 1),
-        (b'{"format": "1", "declared": {}}', 1),
-        (b"[" * 100_000, 1),
+        pytest.param(b'{\n "format": 1,\n oops}', 3, id="not JSON"),
+        pytest.param(b"", 1, id="empty"),
+        pytest.param(b"\xff", 1, id="not UTF-8"),
+        pytest.param(b"[]", 1, id="a list"),
+        pytest.param(b"{}", 1, id="not from chaosctl"),
+        pytest.param(b'{"declared": {}}', 1, id="missing fields"),
+        pytest.param(b'{"declared": {"nodes": 3}}', 1, id="a field of the wrong type"),
+        pytest.param(b'{"format": "1", "declared": {}}', 1, id="the format is no number"),
+        pytest.param(b"[" * 100_000, 1, id="too deep"),
     ],
 )
 def test_an_invalid_run_json_is_bad_input(run, content, line):
     (run / "run.json").write_bytes(content)
-    found = read_error(run)
-    assert (found.file, found.line) == (str(run / "run.json"), line)
+    diagnostic = read_error(run)
+    assert (diagnostic.file, diagnostic.line) == (str(run / "run.json"), line)
 
 
 def test_a_newer_format_is_rejected(tmp_path):
@@ -154,6 +171,9 @@ def test_a_missing_file_has_no_rows(run):
     assert list(read_run(run).recording.messages()) == []
 
 
+# Finding a run by its name.
+
+
 def test_the_default_is_the_newest_run(tmp_path):
     write_run(tmp_path, "b", started="2026-07-01T11:00:00Z")
     newest = write_run(tmp_path, "a", started="2026-07-02T09:00:00Z")
@@ -165,20 +185,21 @@ def test_the_default_is_the_newest_run(tmp_path):
 def test_a_run_is_found_by_experiment_folder_or_path(tmp_path, name):
     write_run(tmp_path, started="2026-07-01T11:00:00Z")
     newest = write_run(tmp_path)
-    [found] = find_runs([name.format(results=tmp_path, run=newest)], tmp_path)
-    assert found.resolve() == newest.resolve()
+    [run_folder] = find_runs([name.format(results=tmp_path, run=newest)], tmp_path)
+    assert run_folder.resolve() == newest.resolve()
 
 
 def test_latest_may_be_a_text_file(tmp_path):
-    made = write_run(tmp_path)
+    run_folder = write_run(tmp_path)
     (tmp_path / "x" / "latest").unlink()
-    (tmp_path / "x" / "latest").write_text(made.name + "\n")
-    assert find_runs(["x/latest"], tmp_path) == [made]
+    (tmp_path / "x" / "latest").write_text(run_folder.name + "\n")
+    assert find_runs(["x/latest"], tmp_path) == [run_folder]
 
 
 def test_several_runs_are_found_in_the_order_they_are_named(tmp_path):
-    a, b = write_run(tmp_path, "a"), write_run(tmp_path, "b")
-    assert find_runs(["b", "a"], tmp_path) == [b, a]
+    run_a = write_run(tmp_path, "a")
+    run_b = write_run(tmp_path, "b")
+    assert find_runs(["b", "a"], tmp_path) == [run_b, run_a]
 
 
 def test_unknown_runs_are_reported_with_suggestions(tmp_path):
@@ -186,9 +207,9 @@ def test_unknown_runs_are_reported_with_suggestions(tmp_path):
     (tmp_path / "other").mkdir()
     with pytest.raises(BadInput) as raised:
         find_runs(["leader-crush", str(tmp_path / "other"), "a\x00b"], tmp_path)
-    first, second, _ = (str(one.what) for one in raised.value.diagnostics)
-    assert 'did you mean "leader-crash"' in first
-    assert "not a run" in second
+    misspelled, not_a_run, _null_byte = (diagnostic.what for diagnostic in raised.value.diagnostics)
+    assert 'did you mean "leader-crash"' in misspelled
+    assert "not a run" in not_a_run
 
 
 def test_results_without_runs_are_bad_input(tmp_path):

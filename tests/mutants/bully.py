@@ -1,77 +1,88 @@
-"""Hand-written mutants of `bully`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `bully`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 BULLY = (
+    # A member waits for ever for the higher member that answered its election.
     Mutant(
-        "bully",
-        "no-announcement-timeout",
-        (
+        pattern="bully",
+        name="no-announcement-timeout",
+        edits=(
             Edit(
-                "Member.start_election",
-                "await self.sleep(self.options.suspect)",
-                "await self.sleep(1_000_000)",
+                "Member.start_election", old="await self.sleep(self.options.suspect)", new="await self.sleep(1_000_000)"
             ),
         ),
-        "availability",
-        "bully/dies-after-its-answer",
+        check="availability",
+        schedule="bully/dies-after-its-answer",
     ),
+    # A coordinator that restarts goes on with its old term.
     Mutant(
-        "bully",
-        "resumes-old-term",
-        (
+        pattern="bully",
+        name="resumes-old-term",
+        edits=(
             Edit(
                 "Member.start",
-                'self.coordinator = ""',
-                'self.coordinator = self.node_id if self.term and self.term % len(self.members) == self.rank else ""',
+                old="self.coordinator: str | None = None",
+                new="""
+                has_led = self.term and self.term % len(self.members) == self.rank
+                self.coordinator = self.node_id if has_led else None
+                """,
             ),
-            Edit("Member.start", "self.serving = False", "self.serving = bool(self.coordinator)"),
+            Edit("Member.start", old="self.is_serving = False", new="self.is_serving = bool(self.coordinator)"),
         ),
-        "one-effective-leader",
-        "bully/old-coordinator-restarts",
+        check="one-effective-leader",
+        schedule="bully/old-coordinator-restarts",
     ),
+    # Any number of members is a quorum.
     Mutant(
-        "bully",
-        "minority-serves",
-        (Edit("Member.is_enough", 'if self.options.rule == "none":', "if True:"),),
-        "minority-silent",
-        "bully/leader-in-minority",
+        pattern="bully",
+        name="minority-serves",
+        edits=(Edit("Member.is_quorum", old='if self.options.rule == "none":', new="if True:"),),
+        check="minority-silent",
+        schedule="bully/leader-in-minority",
     ),
+    # A late announcement of an old term counts as current.
     Mutant(
-        "bully",
-        "untermed",
-        (
+        pattern="bully",
+        name="untermed",
+        edits=(
             Edit(
                 "Member.on_coordinator",
-                "await self.follow(announced.src, announced.term)",
-                "await self.follow(announced.src, max(announced.term, self.term))",
+                old="await self.follow(announced.src, announced.term)",
+                new="await self.follow(announced.src, max(announced.term, self.term))",
             ),
         ),
-        "election-safety",
-        "bully/late-announcement",
+        check="election-safety",
+        schedule="bully/late-announcement",
     ),
+    # A coordinator answers clients without a new round of heartbeats.
     Mutant(
-        "bully",
-        "serves-from-memory",
-        (
+        pattern="bully",
+        name="serves-from-memory",
+        edits=(
             Edit(
                 "Member.on_who_leads",
-                "if self.serving and self.rounds.ask(request):",
-                """
-                if self.serving:
+                old="if self.is_serving and self.rounds.add_waiter(request):",
+                new="""
+                if self.is_serving:
                     await self.reply(request, WhoLeadsOk(leader=self.node_id, term=self.term))
                 elif False:
                 """,
             ),
         ),
-        "one-effective-leader",
-        "bully/slow-clock",
+        check="one-effective-leader",
+        schedule="bully/slow-clock",
     ),
+    # A restart forgets the term.
     Mutant(
-        "bully",
-        "term-in-memory",
-        (Edit("Member.start", 'self.term = self.store.get("term", int, 0)', "self.term = 0"),),
-        "terms-grow",
-        "bully/rejoins-deposed-leader",
+        pattern="bully",
+        name="term-in-memory",
+        edits=(Edit("Member.start", old='self.term = self.store.get("term", int, 0)', new="self.term = 0"),),
+        check="terms-grow",
+        schedule="bully/rejoins-deposed-leader",
     ),
 )

@@ -1,11 +1,15 @@
-"""Generated mutants that do not change observable behaviour, each with the reason."""
+"""Generated mutants that no experiment can detect, because they do not change what a pattern guarantees.
+
+mutation.py skips them. Each key is a mutant as `make mutation` prints it, "module.Class.method: old -> new", and each
+value says why the change is harmless. test_generated.py fails if a key no longer matches the source.
+"""
 
 EQUIVALENT: dict[str, str] = {
     "bully.Member.become_coordinator: await self.send(node, Coordinator(term=term)) -> pass": (
         "The first heartbeat follows at once, and says the same."
     ),
-    "outbox.Reconciler.send_again: message.again + 1 -> (message.again - (1))": (
-        "Any number does that the message did not have before."
+    "outbox.reconciler.Reconciler.send_again: message.again + 1 -> (message.again - (1))": (
+        "Any number will do that the message did not have before."
     ),
     "raft.Voter.become_candidate: 1 -> 2": "Terms must grow, but may leave numbers out.",
     "raft.Voter.on_pre_vote: self.state == PRE_CANDIDATE and vote.term == self.current_term + 1 -> "
@@ -18,6 +22,6 @@ EQUIVALENT: dict[str, str] = {
         "Which entries are read is decided before the sync, and an entry never changes."
     ),
     "raft.Replica.tell_store: 0 -> 1": "The first entry is a no-op: a store without it asks once more than needed.",
-    "split_brain.Account.answer_when_copied: await self.send_entries() await self.sync_own() -> "
-    "await self.sync_own() await self.send_entries()": ("The client waits for both, whichever begins first."),
+    "split_brain.Account.answer_when_copied: await self.send_entries() await self.sync_own_copy() -> "
+    "await self.sync_own_copy() await self.send_entries()": "The client waits for both, whichever begins first.",
 }

@@ -1,196 +1,227 @@
-"""Hand-written mutants of `eventual`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `eventual`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
-JOIN = ("Replica.join", "return merged(one, other)")
-
 EVENTUAL = (
-    Mutant(  # A node whose clock is behind loses every write.
-        "eventual",
-        "wall-clock",
-        (Edit("Replica.stamp", "return (base[0] + 1, self.actor)", "return (self.now(), self.actor)"),),
-        "no-lost-update",
-        "eventual/clock-behind",
-    ),
+    # Timestamps come from the clock, so a node whose clock is behind loses every write.
     Mutant(
-        "eventual",
-        "stamp-ignores-base",
-        (
+        pattern="eventual",
+        name="wall-clock",
+        edits=(
             Edit(
-                "Replica.stamp",
-                "return (base[0] + 1, self.actor)",
-                "self.last_reading += 1\nreturn (self.last_reading, self.actor)",
+                "Replica.next_stamp",
+                old="return Stamp(previous.time + 1, self.actor)",
+                new="return Stamp(self.now(), self.actor)",
             ),
         ),
-        "no-lost-update",
-        "eventual/clock-behind",
+        check="no-lost-update",
+        schedule="eventual/clock-behind",
     ),
+    # A timestamp can be lower than that of the value that the write replaces.
     Mutant(
-        "eventual",
-        "shared-slot",
-        (
+        pattern="eventual",
+        name="stamp-ignores-base",
+        edits=(
+            Edit(
+                "Replica.next_stamp",
+                old="return Stamp(previous.time + 1, self.actor)",
+                new="""
+                self.last_reading += 1
+                return Stamp(self.last_reading, self.actor)
+                """,
+            ),
+        ),
+        check="no-lost-update",
+        schedule="eventual/clock-behind",
+    ),
+    # All nodes add to the same sums of a counter.
+    Mutant(
+        pattern="eventual",
+        name="shared-slot",
+        edits=(
             Edit(
                 "Replica.on_increment",
-                "await self.update(increment, counter.increment(self.actor, increment.amount), IncrementOk())",
-                'await self.update(increment, counter.increment("all", increment.amount), IncrementOk())',
+                old="await self.update(increment, counter.increment(self.actor, increment.amount), IncrementOk())",
+                new='await self.update(increment, counter.increment("all", increment.amount), IncrementOk())',
             ),
         ),
-        "no-lost-update",
-        "eventual/two-increments",
+        check="no-lost-update",
+        schedule="eventual/two-increments",
     ),
+    # Merging counters adds their sums, so it is not idempotent.
     Mutant(
-        "eventual",
-        "add-merge",
-        (
+        pattern="eventual",
+        name="add-merge",
+        edits=(
             Edit(
-                *JOIN,
-                """
+                "Replica.merge",
+                old="return merge_states(one, other)",
+                new="""
                 if isinstance(one, Counter) and isinstance(other, Counter):
-                    actors = {**one.slots, **other.slots}
-                    pairs = [(a, one.slots.get(a, (0, 0)), other.slots.get(a, (0, 0))) for a in actors]
-                    return Counter({a: (x[0] + y[0], x[1] + y[1]) for a, x, y in pairs})
-                return merged(one, other)
+                    for actor, (added, subtracted) in other.slots.items():
+                        one = one.increment(actor, added).increment(actor, -subtracted)
+                    return one
+                return merge_states(one, other)
                 """,
             ),
         ),
-        "no-lost-update",
-        "eventual/two-increments",
+        check="no-lost-update",
+        schedule="eventual/two-increments",
     ),
+    # A node keeps its actor name although it may have forgotten updates.
     Mutant(
-        "eventual",
-        "actor-reused-after-restart",
-        (
+        pattern="eventual",
+        name="actor-reused-after-restart",
+        edits=(
             Edit(
                 "Replica.start",
-                'self.actor = f"{self.node_id}/{self.random.getrandbits(32):08x}"',
-                "self.actor = self.node_id",
+                old='self.actor = f"{self.node_id}/{self.random.getrandbits(32):08x}"',
+                new="self.actor = self.node_id",
             ),
         ),
-        "no-lost-update",
-        "eventual/dot-forgotten",
+        check="no-lost-update",
+        schedule="eventual/dot-forgotten",
     ),
+    # Merging sets takes their union, so removed elements come back.
     Mutant(
-        "eventual",
-        "no-tombstone",
-        (
+        pattern="eventual",
+        name="no-tombstone",
+        edits=(
             Edit(
-                *JOIN,
-                """
+                "Replica.merge",
+                old="return merge_states(one, other)",
+                new="""
                 if isinstance(one, Elements) and isinstance(other, Elements):
                     return Elements(tuple(sorted({*one.items, *other.items})), {**one.known, **other.known})
-                return merged(one, other)
+                return merge_states(one, other)
                 """,
             ),
         ),
-        "no-resurrection",
-        "eventual/removed-on-one-side",
+        check="no-resurrection",
+        schedule="eventual/removed-on-one-side",
     ),
-    Mutant(  # Keeps only the first sibling.
-        "eventual",
-        "drops-a-sibling",
-        (
-            Edit(
-                *JOIN,
-                """
-                if isinstance(one, Siblings) and isinstance(other, Siblings):
-                    both = merged(one, other)
-                    return Siblings(both.items[:1], both.known)
-                return merged(one, other)
-                """,
-            ),
-        ),
-        "no-lost-update",
-        "eventual/two-sides-write",
-    ),
+    # A merge keeps only the first sibling.
     Mutant(
-        "eventual",
-        "repairs-with-stale-value",
-        (
+        pattern="eventual",
+        name="drops-a-sibling",
+        edits=(
+            Edit(
+                "Replica.merge",
+                old="return merge_states(one, other)",
+                new="""
+                if isinstance(one, Siblings) and isinstance(other, Siblings):
+                    merged = merge_states(one, other)
+                    return Siblings(merged.items[:1], merged.known)
+                return merge_states(one, other)
+                """,
+            ),
+        ),
+        check="no-lost-update",
+        schedule="eventual/two-sides-write",
+    ),
+    # A late repair overwrites a newer state.
+    Mutant(
+        pattern="eventual",
+        name="repairs-with-stale-value",
+        edits=(
             Edit(
                 "Replica.on_newer",
-                "await self.merge_in(newer.states)",
-                """
+                old="await self.merge_in(newer.states)",
+                new="""
                 for key, state in newer.states.items():
                     self.copies[key] = state
                     self.store.put(key, state)
                 """,
             ),
         ),
-        "convergence",
-        "eventual/late-repair",
+        check="convergence",
+        schedule="eventual/late-repair",
     ),
+    # A duplicated answer counts twice.
     Mutant(
-        "eventual",
-        "counts-copies-twice",
-        (
+        pattern="eventual",
+        name="counts-copies-twice",
+        edits=(
             Edit(
-                "Replica.count",
-                "round_.answers[replica] = state",
-                'round_.answers[f"{replica} {len(round_.answers)}"] = state',
+                "Replica.count_answer",
+                old="round_.answers[replica] = state",
+                new='round_.answers[f"{replica} {len(round_.answers)}"] = state',
             ),
         ),
-        "stale-reads",
-        "eventual/ack-doubled",
+        check="stale-reads",
+        schedule="eventual/ack-doubled",
     ),
+    # The client is answered after R - 1 or W - 1 replicas.
     Mutant(
-        "eventual",
-        "answers-with-one-copy-too-few",
-        (
+        pattern="eventual",
+        name="answers-with-one-copy-too-few",
+        edits=(
             Edit(
-                "Replica.count",
-                "if len(round_.answers) >= round_.needed and not round_.is_answered:",
-                "if len(round_.answers) >= round_.needed - 1 and not round_.is_answered:",
+                "Replica.count_answer",
+                old="if len(round_.answers) >= round_.quorum and not round_.is_answered:",
+                new="if len(round_.answers) >= round_.quorum - 1 and not round_.is_answered:",
             ),
         ),
-        "stale-reads",
-        "eventual/ack-doubled",
+        check="stale-reads",
+        schedule="eventual/ack-doubled",
     ),
+    # A hint is deleted although another update was merged into it meanwhile.
     Mutant(
-        "eventual",
-        "forgets-a-hint-that-grew",
-        (
+        pattern="eventual",
+        name="forgets-a-hint-that-grew",
+        edits=(Edit("Handoff.hand_back_to", old="if self.hints[name] == missed:", new="if True:"),),
+        check="convergence",
+        schedule="eventual/missed-more-meanwhile",
+    ),
+    # A hint is deleted after one failed delivery.
+    Mutant(
+        pattern="eventual",
+        name="hands-back-once",
+        edits=(
             Edit(
                 "Handoff.hand_back_to",
-                "if self.hints[name] == missed:",
-                "if True:",
+                old="return",
+                new="""
+                del self.hints[name]
+                return
+                """,
             ),
         ),
-        "convergence",
-        "eventual/missed-more-meanwhile",
+        check="convergence",
+        schedule="eventual/missed-more-meanwhile",
+        overrides=('faults=[{ kind = "crash", target = "n3", at = "1ms", restart_after = "1900ms" }]',),
     ),
+    # A node that receives no push never catches up.
     Mutant(
-        "eventual",
-        "hands-back-once",
-        (Edit("Handoff.hand_back_to", "return", "del self.hints[name]\nreturn"),),
-        "convergence",
-        "eventual/missed-more-meanwhile",
-        ('faults=[{ kind = "crash", target = "n3", at = "1ms", restart_after = "1900ms" }]',),
-    ),
-    Mutant(  # A node that receives no push never catches up.
-        "eventual",
-        "push-without-pull",
-        (
-            Edit("Replica.on_push", "if missed:", "if False:"),
+        pattern="eventual",
+        name="push-without-pull",
+        edits=(
+            Edit("Replica.on_push", old="if missed:", new="if False:"),
             Edit(
                 "Replica.choose_peer",
-                "return self.random.choice([node for node in self.nodes if node != self.node_id])",
-                "return self.nodes[0]",
+                old="return self.random.choice([node for node in self.nodes if node != self.node_id])",
+                new="return self.nodes[0]",
             ),
         ),
-        "convergence",
-        "eventual/gossip-alone",
+        check="convergence",
+        schedule="eventual/gossip-alone",
     ),
+    # A replica stores whatever state came last.
     Mutant(
-        "eventual",
-        "overwrites-without-merge",
-        (
+        pattern="eventual",
+        name="overwrites-without-merge",
+        edits=(
             Edit(
                 "Replica.merge_in",
-                "newer = {key: self.join(self.copies.get(key), state) or state for key, state in states.items()}",
-                "newer = states",
+                old="newer = {key: self.merge(self.copies.get(key), state) or state for key, state in states.items()}",
+                new="newer = states",
             ),
         ),
-        "discarded-for-good",
-        "eventual/partition",
+        check="discarded-for-good",
+        schedule="eventual/partition",
     ),
 )

@@ -1,71 +1,90 @@
-"""Hand-written mutants of `failure-detector`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `failure-detector`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 FAILURE_DETECTOR = (
+    # Each heartbeat extends the deadline instead of restarting the timeout.
     Mutant(
-        "failure-detector",
-        "collects-credit",
-        (Edit("FixedTimeout.heard", "self.fresh_until = now + self.timeout", "self.fresh_until += self.timeout"),),
-        "strong-completeness",
-        "failure-detector/crash",
+        pattern="failure-detector",
+        name="collects-credit",
+        edits=(
+            Edit(
+                "FixedTimeout.record_heartbeat",
+                old="self.fresh_until = now + self.timeout",
+                new="self.fresh_until += self.timeout",
+            ),
+        ),
+        check="strong-completeness",
+        schedule="failure-detector/crash",
     ),
+    # A heartbeat of one node counts for all nodes.
     Mutant(
-        "failure-detector",
-        "heartbeat-counts-for-all",
-        (
+        pattern="failure-detector",
+        name="heartbeat-counts-for-all",
+        edits=(
             Edit(
                 "Monitor.on_heartbeat",
-                "suspicion.hear(heartbeat.src, heartbeat.number)",
-                """
-                for each in self.suspicions.values():
-                    each.hear(each.of, heartbeat.number)
+                old="suspicion.hear(heartbeat.src, heartbeat.number)",
+                new="""
+                for other in self.suspicions.values():
+                    other.hear(other.node, heartbeat.number)
                 """,
             ),
         ),
-        "strong-completeness",
-        "failure-detector/crash",
+        check="strong-completeness",
+        schedule="failure-detector/crash",
     ),
+    # Heartbeats are numbered from the node's start, not by the clock.
     Mutant(
-        "failure-detector",
-        "heartbeat-numbers-restart",
-        (
-            Edit("Watched.beat", "period = self.options.heartbeat", "period, number = self.options.heartbeat, 0"),
-            Edit("Watched.beat", "number = round(self.now() / period) + 1", "number += 1"),
+        pattern="failure-detector",
+        name="heartbeat-numbers-restart",
+        edits=(
             Edit(
-                "Watched.beat",
-                "await self.sleep(max(number * period - self.now(), MIN_WAIT_S))",
-                "await self.sleep(period)",
+                "Watched.send_heartbeats",
+                old="period = self.options.heartbeat",
+                new="period, number = self.options.heartbeat, 0",
+            ),
+            Edit("Watched.send_heartbeats", old="number = round(self.now() / period) + 1", new="number += 1"),
+            Edit(
+                "Watched.send_heartbeats",
+                old="await self.sleep(max(number * period - self.now(), MIN_WAIT_S))",
+                new="await self.sleep(period)",
             ),
         ),
-        "eventual-accuracy",
-        "failure-detector/crash",
-        ('system.options.detector="nfd-s"',),
+        check="eventual-accuracy",
+        schedule="failure-detector/crash",
+        overrides=('system.options.detector="nfd-s"',),
     ),
+    # Regular heartbeats make phi accrual suspect the slightest delay.
     Mutant(
-        "failure-detector",
-        "no-minimum-deviation",
-        (
+        pattern="failure-detector",
+        name="no-minimum-deviation",
+        edits=(
             Edit(
                 "PhiAccrual.timeout",
-                "deviation = max(math.sqrt(variance), MIN_DEVIATION * mean)",
-                "deviation = math.sqrt(variance)",
+                old="deviation = max(math.sqrt(variance), MIN_RELATIVE_DEVIATION * mean)",
+                new="deviation = math.sqrt(variance)",
             ),
         ),
-        "mistake-rate",
-        "failure-detector/regular-heartbeats",
+        check="mistake-rate",
+        schedule="failure-detector/regular-heartbeats",
     ),
+    # An outage counts as a usual gap, so the next crash is noticed late.
     Mutant(
-        "failure-detector",
-        "learns-its-outage",
-        (
+        pattern="failure-detector",
+        name="learns-its-outage",
+        edits=(
             Edit(
-                "PhiAccrual.heard",
-                "self.gaps.append(min(now, self.fresh_until) - self.last)",
-                "self.gaps.append(now - self.last)",
+                "PhiAccrual.record_heartbeat",
+                old="self.gaps.append(min(now, self.fresh_until) - self.last_heartbeat_at)",
+                new="self.gaps.append(now - self.last_heartbeat_at)",
             ),
         ),
-        "strong-completeness",
-        "failure-detector/crash-after-outage",
+        check="strong-completeness",
+        schedule="failure-detector/crash-after-outage",
     ),
 )

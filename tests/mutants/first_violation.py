@@ -1,103 +1,105 @@
-"""CPU seconds to the first violation of every broken variant and mutant (`make violations`).
+"""`make violations`: prints how much CPU time it takes to detect each broken variant and mutant.
 
-"Aimed" runs the schedule that was written for the bug. "Blind" runs the pattern's soak (tests/soak) under `--swarm`,
-seed after seed, until --seeds or --seconds is reached. Soaks have no thresholds, so a blind search cannot find a bug
-that only a metric shows.
+This shows whether a change has made chaosctl worse at finding bugs. hunt.py runs two searches for each bug. The aimed
+one uses the experiment that was written for the bug. The blind one uses the pattern's general experiment in tests/soak
+under random faults, until --seeds or --seconds is reached. That experiment has no thresholds, so a blind search cannot
+find a bug that only a metric shows.
 """
 
 import argparse
 import json
 import statistics
 import sys
-from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from chaosctl.search.pool import Died, Pool
-from tests.mutants.hunt import Hunt, Report, SearchLimit, SearchResult, Subject, hunt, subjects
+from chaosctl.search.pool import JobFailure, Pool
+from tests.mutants.hunt import HuntJob, HuntResult, PlantedBug, SearchLimit, SearchResult, hunt, planted_bugs
 
-Row = tuple[Subject, Report]
+Results = dict[PlantedBug, HuntResult]
 
 
 def main() -> None:
-    """Hunt, print, and with --check end with status 1 where an aimed schedule misses its bug."""
-    asked = _options()
-    bound = SearchLimit(asked.seeds, asked.seconds)
-    wanted = [each for each in subjects() if asked.only in f"{each.pattern}.{each.name}"]
-    rows = sorted(_hunted(wanted, bound, asked.workers), key=lambda row: wanted.index(row[0]))
-    if asked.json:
-        print(json.dumps(_document(rows, bound), indent=1))
+    """Hunt every bug and print the results. With --check, exit with status 1 if an aimed search misses its bug."""
+    arguments = _parse_arguments()
+    limit = SearchLimit(arguments.seeds, arguments.seconds)
+    bugs = [bug for bug in planted_bugs() if arguments.only in str(bug)]
+
+    results = _hunt_all(bugs, limit, arguments.workers)
+
+    if arguments.json:
+        print(json.dumps(_json_document(results, limit), indent=1))
     else:
-        _print(rows, bound)
-    if asked.check and not all(report.aimed is not None and report.aimed.violated for _, report in rows):
+        _print_table(results)
+        print()
+        for kind in ("variant", "mutant"):
+            _print_summary(kind, [result for bug, result in results.items() if bug.kind == kind], limit)
+    if arguments.check and not all(result.aimed and result.aimed.violated for result in results.values()):
         sys.exit(1)
 
 
-def _hunted(wanted: Sequence[Subject], bound: SearchLimit, workers: int) -> Iterator[Row]:
-    for done, (job, report) in enumerate(Pool(hunt, workers=workers).run(Hunt(each, bound) for each in wanted), 1):
-        assert not isinstance(report, Died), f"{job.subject.pattern}.{job.subject.name}: {report.how}"
-        print(f"\r{done} of {len(wanted)}", end="", file=sys.stderr, flush=True)
-        yield job.subject, report
+def _hunt_all(bugs: list[PlantedBug], limit: SearchLimit, workers: int) -> Results:
+    """Hunt in worker processes, with a progress count on stderr. The results are in the order of `bugs`."""
+    results: Results = {}
+    for job, result in Pool(hunt, workers=workers).run(HuntJob(bug, limit) for bug in bugs):
+        assert not isinstance(result, JobFailure), f"{job.bug}: {result.reason}"
+        results[job.bug] = result
+        print(f"\r{len(results)} of {len(bugs)}", end="", file=sys.stderr, flush=True)
     print(file=sys.stderr)
+    return {bug: results[bug] for bug in bugs}
 
 
-def _print(rows: Sequence[Row], bound: SearchLimit) -> None:
+def _print_table(results: Results) -> None:
     print(f"{'variant (v) or mutant (m)':<46} {'must be detected by':<36} {'aimed: runs, s':>14}  blind: seeds, s, by")
-    for subject, report in rows:
-        name = f"{subject.kind[0]} {subject.pattern}.{subject.name}"
-        aimed, blind = _cells(report.aimed, "runs"), _cells(report.blind, "seeds")
-        by = ", ".join(report.blind.violated) if report.blind else ""
-        print(f"{name:<46} {', '.join(subject.checks):<36} {aimed:>14}  {blind:>18}  {by}".rstrip())
-    print()
-    for line in _summary(rows, bound):
-        print(line)
+    for bug, result in results.items():
+        name = f"{bug.kind[0]} {bug}"
+        expected_checks = ", ".join(bug.checks)
+        aimed = _format_cost(result.aimed, "runs")
+        blind = _format_cost(result.blind, "seeds")
+        failed_checks = ", ".join(result.blind.violated) if result.blind else ""
+        print(f"{name:<46} {expected_checks:<36} {aimed:>14}  {blind:>18}  {failed_checks}".rstrip())
 
 
-def _cells(found: SearchResult | None, unit: str) -> str:
-    if found is None:
+def _format_cost(search: SearchResult | None, unit: str) -> str:
+    if search is None:
         return "nothing to try"
-    return f"{found.seeds} {found.cpu_s:8.3f}" if found.violated else f"none of {found.seeds} {unit}"
+    if not search.violated:
+        return f"none of {search.seeds} {unit}"
+    return f"{search.seeds} {search.cpu_s:8.3f}"
 
 
-def _summary(rows: Sequence[Row], bound: SearchLimit) -> Iterator[str]:
-    for kind in ("variant", "mutant"):
-        reports = [report for subject, report in rows if subject.kind == kind]
-        aimed = [report.aimed for report in reports if report.aimed is not None]
-        blind = [report.blind for report in reports if report.blind is not None]
-        if not aimed or not blind:
-            continue
-        detected = sum(1 for found in aimed if found.violated)
-        aimed_s = sum(found.cpu_s for found in aimed)
-        blind_s = sum(found.cpu_s for found in blind)
-        seen = [found for found in blind if found.violated]
-        yield f"{detected} of {len(reports)} {kind}s detected aimed, {aimed_s:.1f} s in all"
-        within = f"{bound.seeds} seeds and {bound.seconds:g} s each"
-        yield f"{len(seen)} of {len(blind)} {kind}s detected blind within {within}, {blind_s:.0f} s in all"
-        yield f"  {len(reports) - len(blind)} {kind}s had no soak"
-        if seen:
-            seeds = statistics.median(found.seeds for found in seen)
-            cpu_s = statistics.median(found.cpu_s for found in seen)
-            yield f"  of those found the median took {seeds:g} seeds, {cpu_s:.2f} s"
+def _print_summary(kind: str, results: list[HuntResult], limit: SearchLimit) -> None:
+    """Print the totals of all variants, or of all mutants."""
+    aimed = [result.aimed for result in results if result.aimed is not None]
+    blind = [result.blind for result in results if result.blind is not None]
+    if not aimed or not blind:
+        return
+
+    aimed_hits = [search for search in aimed if search.violated]
+    aimed_s = sum(search.cpu_s for search in aimed)
+    print(f"{len(aimed_hits)} of {len(results)} {kind}s detected aimed, {aimed_s:.1f} s in all")
+
+    blind_hits = [search for search in blind if search.violated]
+    blind_s = sum(search.cpu_s for search in blind)
+    budget = f"{limit.seeds} seeds and {limit.seconds:g} s each"
+    print(f"{len(blind_hits)} of {len(blind)} {kind}s detected blind within {budget}, {blind_s:.0f} s in all")
+    print(f"  {len(results) - len(blind)} {kind}s had no soak")
+
+    if blind_hits:
+        seeds = statistics.median(search.seeds for search in blind_hits)
+        cpu_s = statistics.median(search.cpu_s for search in blind_hits)
+        print(f"  of those found the median took {seeds:g} seeds, {cpu_s:.2f} s")
 
 
-def _document(rows: Sequence[Row], bound: SearchLimit) -> dict[str, Any]:
-    return {
-        "bound": asdict(bound),
-        "subjects": [
-            {
-                "pattern": subject.pattern,
-                "name": subject.name,
-                "kind": subject.kind,
-                "checks": subject.checks,
-                "aimed": asdict(report.aimed) if report.aimed else None,
-                "blind": asdict(report.blind) if report.blind else None,
-            }
-            for subject, report in rows
-        ],
-    }
+def _json_document(results: Results, limit: SearchLimit) -> dict[str, Any]:
+    rows = [
+        {"pattern": bug.pattern, "name": bug.name, "kind": bug.kind, "checks": bug.checks, **asdict(result)}
+        for bug, result in results.items()
+    ]
+    return {"bound": asdict(limit), "subjects": rows}
 
 
-def _options() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--seeds", type=int, default=200, help="blind: so many seeds at most (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=3.0, help="blind: so many CPU seconds (default %(default)s)")

@@ -12,49 +12,47 @@ import tomllib
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from functools import cache, cached_property
+from functools import cache
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
-from chaosctl.search.trial import Trial, run_trial
+from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import EXPERIMENTS
-from tests.mutants.mutant import HERE, Mutant, installed, without_broken
+from tests.mutants.mutant import SCHEDULES, Mutant, installed, without_broken_variant
 from tests.mutants.table import MUTANTS
 
-SOAKS = HERE.parent / "soak"
-AIMED_SEEDS = 3
+SOAKS = Path(__file__).parents[1] / "soak"
+MAX_AIMED_SEEDS = 3
 
 
 @dataclass(frozen=True)
-class Subject:
-    """A broken variant or a mutant. `schedule` is the TOML that is aimed at it, or ""."""
+class PlantedBug:
+    """A broken variant or a mutant."""
 
     pattern: str
     name: str
-    kind: Literal["variant", "mutant"]
-    checks: tuple[str, ...]
+    checks: tuple[str, ...] = ()
     """The checks that must fail under the schedule."""
-    schedule: str
+    schedule: str | None = None
+    """The experiment that is aimed at this bug, as TOML."""
     mutant: Mutant | None = None
+    """None for a broken variant."""
 
-    @cached_property
-    def text(self) -> str:
-        """The aimed schedule as TOML, with a mutant's overrides applied."""
-        if self.mutant is None or not self.schedule:
-            return self.schedule
-        return _normalized(self.schedule, self.mutant.overrides)
+    def __str__(self) -> str:
+        return f"{self.pattern}.{self.name}"
 
-    @cached_property
-    def soak(self) -> str:
-        """The soak of its pattern as TOML, or "" if there is none."""
-        path = SOAKS / f"{self.pattern}.toml"
-        if not path.exists():
-            return ""
-        overrides = [] if self.mutant else [f'system.broken="{self.name}"']
-        return _normalized(path.read_text(encoding="utf-8"), overrides)
+    @property
+    def kind(self) -> Literal["variant", "mutant"]:
+        return "variant" if self.mutant is None else "mutant"
+
+    @property
+    def overrides(self) -> list[str]:
+        """What another experiment of the pattern needs to have this bug. A mutant is `installed` instead."""
+        return [f'system.broken="{self.name}"'] if self.mutant is None else []
 
     def installed(self) -> AbstractContextManager[None]:
         """Install a mutant. A variant needs nothing, because its experiment selects it."""
@@ -79,31 +77,28 @@ class SearchResult:
 
 
 @dataclass(frozen=True)
-class Hunt:
+class HuntJob:
     """A job for `hunt`: one bug, and the limit of its blind search."""
 
-    subject: Subject
+    bug: PlantedBug
     limit: SearchLimit
 
 
 @dataclass(frozen=True)
-class Report:
+class HuntResult:
     """The results of both searches. None means that there was no schedule to run."""
 
     aimed: SearchResult | None = None
     blind: SearchResult | None = None
 
 
-def hunt(job: Hunt) -> Report:
+def hunt(job: HuntJob) -> HuntResult:
     """Run the aimed and the blind search for one bug."""
-    subject = job.subject
-    with subject.installed():
-        aimed = _aimed_search(subject) if subject.text else None
-        blind = _blind_search(subject.soak, job.limit) if subject.soak else None
-    return Report(aimed, blind)
+    with job.bug.installed():
+        return HuntResult(aimed=_aimed_search(job.bug), blind=_blind_search(job.bug, job.limit))
 
 
-def aimed_texts(pattern: str) -> list[str]:
+def aimed_schedules(pattern: str) -> list[str]:
     """Return every schedule that is aimed at a bug of this pattern, set up to run the correct pattern.
 
     The thresholds of a variant's experiment are removed, because they describe the variant.
@@ -111,18 +106,18 @@ def aimed_texts(pattern: str) -> list[str]:
     texts = []
     for variant, experiment in _aimed_experiments().items():
         if variant.pattern == pattern:
-            texts.append(_normalized(without_broken(experiment.text), ["expect.thresholds=[]"]))
+            texts.append(_normalized(without_broken_variant(experiment.text), ["expect.thresholds=[]"]))
 
     texts += [_normalized(mutant.text, mutant.overrides) for mutant in MUTANTS if mutant.pattern == pattern]
 
-    paths = sorted((HERE / "schedules" / pattern).glob("*.toml"))  # Some are aimed at generated mutants only.
+    paths = sorted((SCHEDULES / pattern).glob("*.toml"))  # Some are aimed at generated mutants only.
     texts += [_normalized(path.read_text(encoding="utf-8")) for path in paths]
     return list(dict.fromkeys(texts))  # Without duplicates, in order.
 
 
-def subjects() -> list[Subject]:
+def planted_bugs() -> list[PlantedBug]:
     """Return every broken variant of every pattern, and every mutant."""
-    return [*_variants(), *map(_of_mutant, MUTANTS)]
+    return [*_variants(), *_mutants()]
 
 
 def _normalized(text: str, overrides: Iterable[str] = ()) -> str:
@@ -130,37 +125,51 @@ def _normalized(text: str, overrides: Iterable[str] = ()) -> str:
     return dump(load(text, catalogue(), overrides=list(overrides)))
 
 
-def _aimed_search(subject: Subject) -> SearchResult:
+def _aimed_search(bug: PlantedBug) -> SearchResult | None:
+    if bug.schedule is None:
+        return None
+    text = _normalized(bug.schedule, bug.mutant.overrides) if bug.mutant else bug.schedule
+    first_seed = tomllib.loads(text).get("seed", 1)
+
     start_cpu_s = time.process_time()
-    first_seed = tomllib.loads(subject.text).get("seed", 1)
-    for tried, seed in enumerate(range(first_seed, first_seed + AIMED_SEEDS), 1):
-        violated = run_trial(Trial(subject.text, seed)).violated
-        if set(subject.checks) <= set(violated):
+    for tried, seed in enumerate(range(first_seed, first_seed + MAX_AIMED_SEEDS), 1):
+        violated = run_seed(SeedJob(text, seed)).violated
+        if set(bug.checks) <= set(violated):
             return SearchResult(tried, time.process_time() - start_cpu_s, tuple(violated))
-    return SearchResult(AIMED_SEEDS, time.process_time() - start_cpu_s)
+    return SearchResult(MAX_AIMED_SEEDS, time.process_time() - start_cpu_s)
 
 
-def _blind_search(text: str, limit: SearchLimit) -> SearchResult:
+def _blind_search(bug: PlantedBug, limit: SearchLimit) -> SearchResult | None:
+    soak = SOAKS / f"{bug.pattern}.toml"
+    if not soak.exists():
+        return None
+    text = _normalized(soak.read_text(encoding="utf-8"), bug.overrides)
+
     start_cpu_s = time.process_time()
     seed = 0
     while seed < limit.seeds and time.process_time() - start_cpu_s < limit.seconds:
-        result = run_trial(Trial(text, seed, swarm=True))
+        result = run_seed(SeedJob(text, seed, swarm=True))
         seed += 1
         if result.verdict == "fail":
             return SearchResult(seed, time.process_time() - start_cpu_s, tuple(result.violated))
     return SearchResult(seed, time.process_time() - start_cpu_s)
 
 
-def _of_mutant(mutant: Mutant) -> Subject:
-    return Subject(mutant.pattern, mutant.name, "mutant", (mutant.check,), mutant.text, mutant)
+def _mutants() -> Iterator[PlantedBug]:
+    for mutant in MUTANTS:
+        assert mutant.check is not None, "only controls have no check"
+        yield PlantedBug(mutant.pattern, mutant.name, checks=(mutant.check,), schedule=mutant.text, mutant=mutant)
 
 
-def _variants() -> Iterator[Subject]:
+def _variants() -> Iterator[PlantedBug]:
     aimed = _aimed_experiments()
     for pattern in PATTERNS:
         for name in load_pattern(pattern).broken:
-            experiment = aimed.get(_Variant(pattern, name), _AimedExperiment(text="", checks=()))
-            yield Subject(pattern, name, "variant", experiment.checks, experiment.text)
+            experiment = aimed.get(_Variant(pattern, name))
+            if experiment is None:
+                yield PlantedBug(pattern, name)
+            else:
+                yield PlantedBug(pattern, name, checks=experiment.checks, schedule=experiment.text)
 
 
 class _Variant(NamedTuple):

@@ -1,201 +1,220 @@
-"""Hand-written mutants of `leader-workers`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `leader-workers`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 LEADER_WORKERS = (
+    # One arbiter is a quorum.
     Mutant(
-        "leader-workers",
-        "self-promotes",
-        (
+        pattern="leader-workers",
+        name="self-promotes",
+        edits=(
             Edit(
-                "Supervisor.needed",
-                'return 1 if self.options.standby == "none" else majority(len(self.arbiters))',
-                "return 1",
+                "Supervisor.quorum",
+                old='return 1 if self.options.standby == "none" else majority(len(self.arbiters))',
+                new="return 1",
             ),
         ),
-        "one-leader-serves",
-        "leader-workers/partition",
+        check="one-leader-serves",
+        schedule="leader-workers/partition",
     ),
+    # A result counts before the hot standby has it.
     Mutant(
-        "leader-workers",
-        "ack-early",
-        (
+        pattern="leader-workers",
+        name="ack-early",
+        edits=(
             Edit(
                 "Replication.commit",
-                "acknowledged: set[str] = set()",
-                """
+                old="acknowledged: set[str] = set()",
+                new="""
                 acknowledged: set[str] = set()
                 if entries[0].run:
-                    for standby in self.roster.behind(acknowledged):
+                    for standby in self.roster.standbys_to_wait_for(acknowledged):
                         self.supervisor.spawn(lambda standby=standby: self.append(standby, entries))
                     return True
                 """,
             ),
         ),
-        "recovery-point",
-        "leader-workers/slow-standby",
+        check="recovery-point",
+        schedule="leader-workers/slow-standby",
     ),
+    # An old leader that restarts takes over from its successor.
     Mutant(
-        "leader-workers",
-        "fail-back",
-        (
+        pattern="leader-workers",
+        name="fail-back",
+        edits=(
             Edit(
                 "Supervisor.may_follow",
-                'if by == "itself" and newest.leader not in ("", self.node_id):',
-                "if False:",
+                old='if reason == "itself" and newest.leader not in ("", self.node_id):',
+                new="if False:",
             ),
         ),
-        "manual-means-manual",
-        "leader-workers/comes-back-unaware",
+        check="manual-means-manual",
+        schedule="leader-workers/comes-back-unaware",
     ),
+    # A cold standby serves without the reports of the workers.
     Mutant(
-        "leader-workers",
-        "cold-asks-nobody",
-        (
+        pattern="leader-workers",
+        name="cold-asks-nobody",
+        edits=(
             Edit(
-                "LeaderTerm.knows_all",
-                "return len(self.recalled) == len(self.supervisor.workers)",
-                "return True",
+                "LeaderTerm.has_all_recalls",
+                old="return len(self.recalled) == len(self.supervisor.workers)",
+                new="return True",
             ),
         ),
-        "recovery-point",
-        "leader-workers/cold-partition",
+        check="recovery-point",
+        schedule="leader-workers/cold-partition",
     ),
+    # A crash during a takeover makes the new leader skip the replay.
     Mutant(
-        "leader-workers",
-        "cold-replay-interrupted",
-        (
+        pattern="leader-workers",
+        name="cold-replay-interrupted",
+        edits=(
             Edit(
                 "LeaderTerm.begin",
-                "is_incomplete = not supervisor.is_replayed",
-                "is_incomplete = is_switch and is_cold",
+                old="is_incomplete = not supervisor.is_replayed",
+                new="is_incomplete = is_switch and is_cold",
             ),
         ),
-        "recovery-point",
-        "leader-workers/cold-crash-during-take-over",
+        check="recovery-point",
+        schedule="leader-workers/cold-crash-during-take-over",
     ),
+    # Workers delete results that no checkpoint has yet.
     Mutant(
-        "leader-workers",
-        "cold-releases-early",
-        (
+        pattern="leader-workers",
+        name="cold-releases-early",
+        edits=(
             Edit(
-                "LeaderTerm.take",
-                'if held.task in (self.covered if self.options.standby == "cold" else self.credited):',
-                "if held.task in self.credited:",
+                "LeaderTerm.receive_result",
+                old='safe_tasks = self.checkpointed if self.options.standby == "cold" else self.credited',
+                new="safe_tasks = self.credited",
             ),
         ),
-        "recovery-point",
-        "leader-workers/cold-automatic",
+        check="recovery-point",
+        schedule="leader-workers/cold-automatic",
     ),
+    # A worker forgets the epoch in a restart.
     Mutant(
-        "leader-workers",
-        "epoch-in-memory",
-        (Edit("Worker.start", "self.epoch, self.leader = obeyed", 'self.epoch, self.leader = 0, ""'),),
-        "obedience",
-        "leader-workers/late-orders",
+        pattern="leader-workers",
+        name="epoch-in-memory",
+        edits=(Edit("Worker.start", old="self.epoch, self.leader = obeyed", new='self.epoch, self.leader = 0, ""'),),
+        check="obedience",
+        schedule="leader-workers/late-orders",
     ),
+    # A task that finished while it waited for a new worker is opened again.
     Mutant(
-        "leader-workers",
-        "reassigns-finished-tasks",
-        (
+        pattern="leader-workers",
+        name="reassigns-finished-tasks",
+        edits=(
             Edit(
                 "LeaderTerm.assign",
-                "still_open = [task for task in tasks if task in new or not known[task].run]",
-                "still_open = tasks",
+                old="open_tasks = [task for task in tasks if task not in table or not table[task].run]",
+                new="open_tasks = tasks",
             ),
         ),
-        "one-effect-a-task",
-        "leader-workers/late-results",
+        check="one-effect-a-task",
+        schedule="leader-workers/late-results",
     ),
+    # A hot standby takes over although the leader had dropped it.
     Mutant(
-        "leader-workers",
-        "stale-standby-leads",
-        (
+        pattern="leader-workers",
+        name="stale-standby-leads",
+        edits=(
             Edit(
                 "Supervisor.may_follow",
-                'return self.options.standby != "hot" or not newest.leader or self.node_id in newest.in_sync',
-                "return True",
+                old='return self.options.standby != "hot" or not newest.leader or self.node_id in newest.in_sync',
+                new="return True",
             ),
         ),
-        "recovery-point",
-        "leader-workers/dropped-standby",
+        check="recovery-point",
+        schedule="leader-workers/dropped-standby",
     ),
+    # A leader stops waiting for a silent standby before the arbiters know.
     Mutant(
-        "leader-workers",
-        "drops-its-standby-alone",
-        (
+        pattern="leader-workers",
+        name="drops-its-standby-alone",
+        edits=(
             Edit(
-                "Roster.behind",
-                "owed = {*self.view.in_sync, *self.target.in_sync, *self.sessions}",
-                "owed = {*self.sessions}",
+                "Roster.standbys_to_wait_for",
+                old="successors = {*self.view.in_sync, *self.target.in_sync, *self.sessions}",
+                new="successors = {*self.sessions}",
             ),
         ),
-        "one-effect-a-task",
-        "leader-workers/cut-off-at-work",
+        check="one-effect-a-task",
+        schedule="leader-workers/cut-off-at-work",
     ),
+    # An arbiter promises one epoch to two supervisors.
     Mutant(
-        "leader-workers",
-        "promises-twice",
-        (
+        pattern="leader-workers",
+        name="promises-twice",
+        edits=(
             Edit(
                 "Arbiter.may_promise",
-                "return epoch > self.promised[0] or (epoch, candidate) == self.promised",
-                "return epoch >= self.promised[0]",
+                old="return epoch > self.promised.epoch or Promise(epoch, candidate) == self.promised",
+                new="return epoch >= self.promised.epoch",
             ),
         ),
-        "election-safety",
-        "leader-workers/two-orders",
+        check="election-safety",
+        schedule="leader-workers/two-orders",
     ),
+    # An arbiter forgets its promise in a restart.
     Mutant(
-        "leader-workers",
-        "promise-in-memory",
-        (
+        pattern="leader-workers",
+        name="promise-in-memory",
+        edits=(
             Edit(
                 "Arbiter.start",
-                'self.promised: tuple[int, str] = self.store.get("promised", tuple[int, str], (0, ""))',
-                'self.promised = (0, "")',
+                old='self.promised: Promise = self.store.get("promised", Promise, NO_PROMISE)',
+                new="self.promised = NO_PROMISE",
             ),
         ),
-        "election-safety",
-        "leader-workers/two-orders",
+        check="election-safety",
+        schedule="leader-workers/two-orders",
     ),
+    # A standby claims an epoch although the arbiters still hear the leader.
     Mutant(
-        "leader-workers",
-        "claims-without-quorum",
-        (
+        pattern="leader-workers",
+        name="claims-without-quorum",
+        edits=(
             Edit(
                 "Candidacy.may_claim",
-                'if self.by in {"detector", "election"} and suspecting < supervisor.needed():',
-                "if False:",
+                old='if self.reason in {"detector", "election"} and suspecting < supervisor.quorum():',
+                new="if False:",
             ),
         ),
-        "elections",
-        "leader-workers/cut-from-standby",
+        check="elections",
+        schedule="leader-workers/cut-from-standby",
     ),
+    # Deadlines follow a clock that is set back.
     Mutant(
-        "leader-workers",
-        "clock-runs-backwards",
-        (
+        pattern="leader-workers",
+        name="clock-runs-backwards",
+        edits=(
             Edit(
                 "ForwardClock.now",
-                "self._elapsed += max(now - self._last_reading, 0.0)",
-                "self._elapsed += now - self._last_reading",
+                old="self._elapsed += max(now - self._last_reading, 0.0)",
+                new="self._elapsed += now - self._last_reading",
             ),
         ),
-        "no-task-lost",
-        "leader-workers/clock-set-back",
+        check="no-task-lost",
+        schedule="leader-workers/clock-set-back",
     ),
-    Mutant(  # Three of five nodes are a majority.
-        "leader-workers",
-        "needs-more-than-a-majority",
-        (
+    # Three of five nodes are a majority, but the leader wants four.
+    Mutant(
+        pattern="leader-workers",
+        name="needs-more-than-a-majority",
+        edits=(
             Edit(
-                "Supervisor.needed",
-                'return 1 if self.options.standby == "none" else majority(len(self.arbiters))',
-                'return 1 if self.options.standby == "none" else majority(len(self.arbiters)) + 1',
+                "Supervisor.quorum",
+                old='return 1 if self.options.standby == "none" else majority(len(self.arbiters))',
+                new='return 1 if self.options.standby == "none" else majority(len(self.arbiters)) + 1',
             ),
         ),
-        "availability",
-        "leader-workers/partition",
+        check="availability",
+        schedule="leader-workers/partition",
     ),
 )

@@ -1,101 +1,129 @@
-"""Hand-written mutants of `lease`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `lease`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 LEASE = (
+    # A grantor forgets the highest token in a restart.
     Mutant(
-        "lease",
-        "volatile-token",
-        (Edit("Grantor.start", 'self.highest = self.store.get("highest", int, 0)', "self.highest = 0"),),
-        "terms-grow",
-        "lease/grantors-restart",
+        pattern="lease",
+        name="volatile-token",
+        edits=(
+            Edit(
+                "Grantor.start",
+                old='self.highest_token = self.store.get("highest", int, 0)',
+                new="self.highest_token = 0",
+            ),
+        ),
+        check="terms-grow",
+        schedule="lease/grantors-restart",
     ),
+    # A grantor grants again right after a restart.
     Mutant(
-        "lease",
-        "amnesiac",
-        (Edit("Grantor.start", "self.is_silent = self.highest > 0", "self.is_silent = False"),),
-        "leases-disjoint",
-        "lease/grantors-restart",
+        pattern="lease",
+        name="amnesiac",
+        edits=(
+            Edit("Grantor.start", old="self.is_recovering = self.highest_token > 0", new="self.is_recovering = False"),
+        ),
+        check="leases-disjoint",
+        schedule="lease/grantors-restart",
     ),
+    # Neither side of the lease allows for clock drift.
     Mutant(
-        "lease",
-        "no-drift",
-        (
+        pattern="lease",
+        name="no-drift",
+        edits=(
             Edit(
                 "Grantor.grant_duration",
-                "return self.options.duration * (1 + self.options.drift)",
-                "return self.options.duration",
+                old="return self.options.duration * (1 + self.options.drift)",
+                new="return self.options.duration",
             ),
             Edit(
                 "Holder.lease_end",
-                "return self.asked_at + self.options.duration * (1 - self.options.drift)",
-                "return self.asked_at + self.options.duration",
+                old="return self.requested_at + self.options.duration * (1 - self.options.drift)",
+                new="return self.requested_at + self.options.duration",
             ),
         ),
-        "leases-disjoint",
-        "lease/slow-holder",
+        check="leases-disjoint",
+        schedule="lease/slow-holder",
     ),
+    # A late release ends a newer grant.
     Mutant(
-        "lease",
-        "blind-release",
-        (Edit("Grantor.on_release", "self.forget(release.token)", 'self.lease = (0, "")'),),
-        "leases-disjoint",
-        "lease/gives-back",
+        pattern="lease",
+        name="blind-release",
+        edits=(Edit("Grantor.on_release", old="self.forget(release.token)", new="self.grant = None"),),
+        check="leases-disjoint",
+        schedule="lease/gives-back",
     ),
+    # The expiry of a grant ends its renewal too.
     Mutant(
-        "lease",
-        "blind-expiry",
-        (Edit("Grantor.expire", "self.forget(token)", 'self.lease = (0, "")'),),
-        "leases-disjoint",
-        "lease/renewed",
+        pattern="lease",
+        name="blind-expiry",
+        edits=(Edit("Grantor.expire", old="self.forget(token)", new="self.grant = None"),),
+        check="leases-disjoint",
+        schedule="lease/renewed",
     ),
+    # A grantor grants the lease while another node has it.
     Mutant(
-        "lease",
-        "grants-to-all",
-        (
+        pattern="lease",
+        name="grants-to-all",
+        edits=(
             Edit(
                 "Grantor.on_ask",
-                'if self.is_silent or ask.token <= self.highest or holder not in ("", ask.src):',
-                "if self.is_silent or ask.token <= self.highest:",
+                old="if self.is_recovering or ask.token <= self.highest_token or is_taken:",
+                new="if self.is_recovering or ask.token <= self.highest_token:",
             ),
         ),
-        "leases-disjoint",
-        "lease/gives-back",
+        check="leases-disjoint",
+        schedule="lease/gives-back",
     ),
+    # Two grants are enough, however many grantors there are.
     Mutant(
-        "lease",
-        "two-of-five",
-        (
+        pattern="lease",
+        name="two-of-five",
+        edits=(
             Edit(
                 "Holder.on_granted",
-                "if len(self.grants) < majority(len(self.grantors)) or self.token == granted.token or left <= 0:",
-                "if len(self.grants) < 2 or self.token == granted.token or left <= 0:",
+                old=(
+                    "if len(self.grants) < majority(len(self.grantors)) or self.token == granted.token "
+                    "or remaining <= 0:"
+                ),
+                new="if len(self.grants) < 2 or self.token == granted.token or remaining <= 0:",
             ),
         ),
-        "quorum-backed",
-        "lease/gives-back",
+        check="quorum-backed",
+        schedule="lease/gives-back",
     ),
+    # A holder goes on leading after its lease has ended.
     Mutant(
-        "lease",
-        "ignores-expiry",
-        (
-            Edit("Holder.stop_after", "if self.leading and self.token == token:", "if False:"),
-            Edit("Holder.on_who_leads", "if self.leading and self.now() < self.expires:", "if self.leading:"),
+        pattern="lease",
+        name="ignores-expiry",
+        edits=(
+            Edit("Holder.stop_after", old="if self.is_leading and self.token == token:", new="if False:"),
+            Edit(
+                "Holder.on_who_leads",
+                old="if self.is_leading and self.now() < self.expires_at:",
+                new="if self.is_leading:",
+            ),
         ),
-        "minority-silent",
-        "lease/minority-silent",
+        check="minority-silent",
+        schedule="lease/minority-silent",
     ),
+    # The resource forgets the highest token in a restart.
     Mutant(
-        "lease",
-        "resource-forgets",
-        (
+        pattern="lease",
+        name="resource-forgets",
+        edits=(
             Edit(
                 "Resource.start",
-                'self.highest, self.position = self.store.get("done", tuple[int, int], (0, 0))',
-                'self.highest, self.position = 0, self.store.get("done", tuple[int, int], (0, 0))[1]',
+                old="self.highest_token, self.position = saved",
+                new="self.highest_token, self.position = 0, saved[1]",
             ),
         ),
-        "one-effective-leader",
-        "lease/resource-restarts",
+        check="one-effective-leader",
+        schedule="lease/resource-restarts",
     ),
 )

@@ -1,194 +1,219 @@
-"""Hand-written mutants of `multi-paxos`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `multi-paxos`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 MULTI_PAXOS = (
+    # A new leader leaves holes in the log.
     Mutant(
-        "multi-paxos",
-        "no-noop",
-        (
+        pattern="multi-paxos",
+        name="no-noop",
+        edits=(
             Edit(
                 "LogProposer.become_leader",
-                "await self.propose(ballot, slot, reported[slot][1] if slot in reported else NOOP)",
-                "if slot in reported:\n    await self.propose(ballot, slot, reported[slot][1])",
+                old="await self.propose(ballot, slot, reported[slot].command if slot in reported else NOOP)",
+                new="""
+                if slot in reported:
+                    await self.propose(ballot, slot, reported[slot].command)
+                """,
             ),
         ),
-        "progress",
-        "multi-paxos/hole-and-crash",
+        check="progress",
+        schedule="multi-paxos/hole-and-crash",
     ),
+    # A store skips slots that it has not learned yet.
     Mutant(
-        "multi-paxos",
-        "apply-gap",
-        (
+        pattern="multi-paxos",
+        name="apply-gap",
+        edits=(
             Edit(
                 "LogStore.apply_chosen",
-                "while command := self.chosen.get(self.machine.slot + 1):",
-                "while command := self.chosen.get(min((n for n in self.chosen if n > self.machine.slot), default=0)):",
+                old="while command := self.chosen.get(self.machine.slot + 1):",
+                new=(
+                    "while command := self.chosen.get(min((n "
+                    "for n in self.chosen if n > self.machine.slot), default=0)):"
+                ),
             ),
             Edit(
                 "LogStore.apply_chosen",
-                "self.machine.apply(command)",
-                """
+                old="self.machine.apply(command)",
+                new="""
                 self.machine.slot = min(n for n in self.chosen if n > self.machine.slot) - 1
                 self.machine.apply(command)
                 """,
             ),
         ),
-        "log-agreement",
-        "multi-paxos/hole",
+        check="log-agreement",
+        schedule="multi-paxos/hole",
     ),
+    # A command that is chosen twice is applied twice.
     Mutant(
-        "multi-paxos",
-        "no-dedup",
-        (
+        pattern="multi-paxos",
+        name="no-dedup",
+        edits=(
             Edit(
                 "Machine.apply",
-                'if command.f != "noop" and not self.is_done(command.client, command.number):',
-                'if command.f != "noop":',
+                old='if command.f != "noop" and not self.is_applied(command.client, command.number):',
+                new='if command.f != "noop":',
             ),
         ),
-        "linearizable",
-        "multi-paxos/submitted-twice",
+        check="linearizable",
+        schedule="multi-paxos/submitted-twice",
     ),
+    # A refused leader goes on under a higher ballot, without phase 1.
     Mutant(
-        "multi-paxos",
-        "no-reprepare",
-        (
+        pattern="multi-paxos",
+        name="no-reprepare",
+        edits=(
             Edit(
                 "LogProposer.on_refused_log",
-                'self.step_down("refused")',
-                """
+                old='self.step_down("refused")',
+                new="""
                 self.round = refused.promised[0] + 1
                 self.ballot = (self.round, self.node_id)
-                self.spawn(partial(self.send_heartbeats, self.ballot))
+                self.spawn(self.send_heartbeats, self.ballot)
                 """,
             ),
         ),
-        "agreement",
-        "multi-paxos/two-leaders",
+        check="agreement",
+        schedule="multi-paxos/two-leaders",
     ),
+    # An acceptor ignores its promise.
     Mutant(
-        "multi-paxos",
-        "accept-any",
-        (Edit("LogAcceptor.on_accept_slot", "if accept.ballot < self.promised:", "if False:"),),
-        "promise-kept",
-        "multi-paxos/two-leaders",
+        pattern="multi-paxos",
+        name="accept-any",
+        edits=(Edit("LogAcceptor.on_accept_slot", old="if accept.ballot < self.promised:", new="if False:"),),
+        check="promise-kept",
+        schedule="multi-paxos/two-leaders",
     ),
+    # Two acceptances choose a command, however many acceptors there are.
     Mutant(
-        "multi-paxos",
-        "half-quorum",
-        (
+        pattern="multi-paxos",
+        name="half-quorum",
+        edits=(
             Edit(
                 "LogProposer.phase_2_quorum",
-                'return self.options.acceptances_of(self.placement["acceptor"])',
-                "return 2",
+                old='return self.options.acceptances_needed(self.placement["acceptor"])',
+                new="return 2",
             ),
         ),
-        "linearizable",
-        "multi-paxos/partition",
+        check="linearizable",
+        schedule="multi-paxos/partition",
     ),
+    # A duplicated acceptance counts twice.
     Mutant(
-        "multi-paxos",
-        "counts-acceptances",
-        (
+        pattern="multi-paxos",
+        name="counts-acceptances",
+        edits=(
             Edit(
                 "LogProposer.on_accepted_slot",
-                "self.accepted_by[accepted.slot].add(accepted.src)",
-                'self.accepted_by[accepted.slot].add(f"{accepted.src} {len(self.accepted_by[accepted.slot])}")',
+                old="self.accepted_by[accepted.slot].add(accepted.src)",
+                new='self.accepted_by[accepted.slot].add(f"{accepted.src} {len(self.accepted_by[accepted.slot])}")',
             ),
         ),
-        "agreement",
-        "multi-paxos/minority-doubled",
+        check="agreement",
+        schedule="multi-paxos/minority-doubled",
     ),
+    # A promise does not mention the slots that the acceptor has deleted.
     Mutant(
-        "multi-paxos",
-        "early-gc",
-        (Edit("LogAcceptor.on_prepare_log", "snapshot_slot = self.snapshot_slot", "snapshot_slot = 0"),),
-        "agreement",
-        "multi-paxos/isolated-during-compaction",
+        pattern="multi-paxos",
+        name="early-gc",
+        edits=(Edit("LogAcceptor.on_prepare_log", old="snapshot_slot = self.snapshot_slot", new="snapshot_slot = 0"),),
+        check="agreement",
+        schedule="multi-paxos/isolated-during-compaction",
     ),
+    # An acceptor promises a rival's ballot during the lease.
     Mutant(
-        "multi-paxos",
-        "unbound",
-        (
+        pattern="multi-paxos",
+        name="unbound",
+        edits=(
             Edit(
                 "LogAcceptor.on_prepare_log",
-                "is_leased = self.now() < self.leased_until and self.lease_holder != prepare.src",
-                "is_leased = False",
+                old="is_leased = self.now() < self.leased_until and self.lease_holder != prepare.src",
+                new="is_leased = False",
             ),
         ),
-        "linearizable",
-        "multi-paxos/leased",
+        check="linearizable",
+        schedule="multi-paxos/leased",
     ),
+    # A restart forgets the lease.
     Mutant(
-        "multi-paxos",
-        "forgets-lease",
-        (
+        pattern="multi-paxos",
+        name="forgets-lease",
+        edits=(
             Edit(
                 "LogAcceptor.start",
-                "self.leased_until = self.now() + self.lease_duration() if self.promised > NO_BALLOT else 0.0",
-                "self.leased_until = 0.0",
+                old="self.leased_until = self.now() + self.lease_duration() if self.promised > NO_BALLOT else 0.0",
+                new="self.leased_until = 0.0",
             ),
         ),
-        "linearizable",
-        "multi-paxos/leased",
+        check="linearizable",
+        schedule="multi-paxos/leased",
     ),
+    # Neither side of the lease allows for clock drift.
     Mutant(
-        "multi-paxos",
-        "no-drift",
-        (
+        pattern="multi-paxos",
+        name="no-drift",
+        edits=(
             Edit(
                 "LogAcceptor.lease_duration",
-                "return self.options.lease * (1 + self.options.drift)",
-                "return self.options.lease",
+                old="return self.options.lease * (1 + self.options.drift)",
+                new="return self.options.lease",
             ),
             Edit(
                 "LogProposer.new_lease",
-                "return MasterLease(needed, self.options.lease * (1 - self.options.drift))",
-                "return MasterLease(needed, self.options.lease)",
+                old="return MasterLease(needed, self.options.lease * (1 - self.options.drift))",
+                new="return MasterLease(needed, self.options.lease)",
             ),
         ),
-        "linearizable",
-        "multi-paxos/leased",
-        ("workload.rate=200", "workload.options.keys=1", "duration='5s'", "seed=1"),  # The leases overlap briefly.
+        check="linearizable",
+        schedule="multi-paxos/leased",
+        # The leases overlap briefly.
+        overrides=("workload.rate=200", "workload.options.keys=1", "duration='5s'", "seed=1"),
     ),
+    # The lease counts from the arrival of the grant, not from the request.
     Mutant(
-        "multi-paxos",
-        "lease-from-receipt",
-        (
+        pattern="multi-paxos",
+        name="lease-from-receipt",
+        edits=(
             Edit(
                 "LogProposer.on_lease_granted",
-                "self.lease.grant(granted.src, granted.number)",
-                "self.lease.grant(granted.src, self.lease.ask(self.now()))",
+                old="self.lease.record_grant(granted.src, granted.number)",
+                new="self.lease.record_grant(granted.src, self.lease.record_request(self.now()))",
             ),
         ),
-        "linearizable",
-        "multi-paxos/grants-late",
+        check="linearizable",
+        schedule="multi-paxos/grants-late",
     ),
+    # A new leader serves reads without the slots that may be chosen already.
     Mutant(
-        "multi-paxos",
-        "reads-before-catching-up",
-        (
+        pattern="multi-paxos",
+        name="reads-before-catching-up",
+        edits=(
             Edit(
                 "LogProposer.become_leader",
-                "self.last = self.read_slot = max([self.chosen_up_to, *reported])",
-                "self.last, self.read_slot = max([self.chosen_up_to, *reported]), 0",
+                old="self.last_slot = self.read_slot = max([self.chosen_up_to, *reported])",
+                new="self.last_slot, self.read_slot = max([self.chosen_up_to, *reported]), 0",
             ),
         ),
-        "linearizable",
-        "multi-paxos/behind-and-reads",
+        check="linearizable",
+        schedule="multi-paxos/behind-and-reads",
     ),
+    # A snapshot lacks each client's last command, so a duplicate is applied again.
     Mutant(
-        "multi-paxos",
-        "snapshot-without-clients",
-        (
+        pattern="multi-paxos",
+        name="snapshot-without-clients",
+        edits=(
             Edit(
                 "Machine.snapshot",
-                "return Snapshot(self.slot, list(self.data.items()), list(self.done.values()))",
-                "return Snapshot(self.slot, list(self.data.items()), [])",
+                old="return Snapshot(self.slot, list(self.data.items()), list(self.last_commands.values()))",
+                new="return Snapshot(self.slot, list(self.data.items()), [])",
             ),
         ),
-        "linearizable",
-        "multi-paxos/submitted-twice-over-a-snapshot",
+        check="linearizable",
+        schedule="multi-paxos/submitted-twice-over-a-snapshot",
     ),
 )

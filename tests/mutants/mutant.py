@@ -1,13 +1,14 @@
-"""Loads a mutant: a pattern in which a few source lines are replaced with a realistic bug.
+"""Mutants: patterns in which a few source lines are replaced with a realistic bug. They test the checks.
 
-The edited module is compiled again, with every module of the pattern that imports it. A line must occur exactly once
-in its method, so a mutant cannot silently stop changing anything.
+If chaosctl passes a run of a mutant, a check is too weak or the faults never reach the bug. So every mutant names a
+*schedule*, an experiment whose faults are chosen to expose its bug, and the check that must then fail.
 
-    edit = Edit("Acceptor.may_accept", "return ballot >= self.promised", "return True")
+    edit = Edit("Acceptor.may_accept", old="return ballot >= self.promised", new="return True")
     with installed(Mutant("paxos", "ignores-promises", (edit,))):
         ...  # Simulations of "paxos" now have the bug.
 
-A *schedule* is an experiment file whose faults are chosen to expose such a bug.
+The edited module is compiled again in memory, with every module of the pattern that imports it. The old line must occur
+exactly once in its method, so a mutant cannot silently stop changing anything.
 """
 
 import ast
@@ -24,12 +25,12 @@ from pathlib import Path
 from types import ModuleType
 
 from chaosctl.catalogue import load_pattern
-from chaosctl.history.findings import Findings
+from chaosctl.history.findings import VerdictDocument
 from chaosctl.node.pattern import Pattern
 from chaosctl.patterns import PATTERNS
 from tests.conftest import EXPERIMENTS
 
-HERE = Path(__file__).parent
+SCHEDULES = Path(__file__).parent / "schedules"
 
 
 class StaleEdit(Exception):
@@ -38,11 +39,14 @@ class StaleEdit(Exception):
 
 @dataclass(frozen=True)
 class Edit:
-    """Replaces `line`, given without indentation and comment, in the method `step` ("Acceptor.on_accept")."""
+    """Replaces one line of a method."""
 
-    step: str
-    line: str
-    replacement: str
+    method: str
+    """The class and the method, such as "Acceptor.on_accept"."""
+    old: str
+    """The line, without its indentation and comment."""
+    new: str
+    """One or more lines. They get the indentation of the old one."""
 
 
 @dataclass(frozen=True)
@@ -55,9 +59,11 @@ class Mutant:
     pattern: str
     name: str
     edits: tuple[Edit, ...]
-    check: str = ""
-    schedule: str = ""
+    check: str | None = None
+    schedule: str | None = None
+    """The name of an experiment, as `schedule_text` takes it."""
     overrides: tuple[str, ...] = ()
+    """Changes of that experiment, as `--set` takes them."""
 
     def __str__(self) -> str:
         return f"{self.pattern}.{self.name}"
@@ -65,37 +71,41 @@ class Mutant:
     @property
     def text(self) -> str:
         """The schedule as TOML."""
+        assert self.schedule is not None, "a control has no schedule of its own"
         return schedule_text(self.schedule)
 
 
 def schedule_text(name: str) -> str:
     """Return a file of schedules/, or else the experiment of that name without its broken variant."""
-    path = HERE / "schedules" / f"{name}.toml"
+    path = SCHEDULES / f"{name}.toml"
     if not path.exists():
         path = EXPERIMENTS[name]
-    return without_broken(path.read_text(encoding="utf-8"))
+    return without_broken_variant(path.read_text(encoding="utf-8"))
 
 
-def without_broken(text: str) -> str:
+def without_broken_variant(text: str) -> str:
     """Return an experiment's text with the correct pattern in place of a broken variant."""
     return "\n".join(line for line in text.splitlines() if not line.startswith("broken = ")) + "\n"
 
 
-def failures(findings: Findings) -> set[str]:
+def failure_names(verdict: VerdictDocument) -> set[str]:
     """Return the names of the failed checks and thresholds."""
-    checks = {name for name, check in findings.checks.items() if check.valid == "fail"}
-    return checks | {threshold.metric for threshold in findings.thresholds if threshold.valid == "fail"}
+    checks = {name for name, check in verdict.checks.items() if check.valid == "fail"}
+    return checks | {threshold.metric for threshold in verdict.thresholds if threshold.valid == "fail"}
+
+
+# Running a mutant in place of its pattern.
 
 
 @contextmanager
 def installed(mutant: Mutant) -> Iterator[None]:
     """Run the mutant in place of its pattern, in this process, until the block ends."""
-    with replaced(mutant.pattern, mutated(mutant)):
+    with pattern_replaced(mutant.pattern, build_mutant(mutant)):
         yield
 
 
 @contextmanager
-def replaced(name: str, pattern: Pattern) -> Iterator[None]:
+def pattern_replaced(name: str, pattern: Pattern) -> Iterator[None]:
     """Register `pattern` under `name`, in this process, until the block ends."""
     module_name, _, attribute = PATTERNS[name].partition(":")
     module = import_module(module_name)
@@ -108,9 +118,9 @@ def replaced(name: str, pattern: Pattern) -> Iterator[None]:
 
 
 @cache
-def mutated(mutant: Mutant) -> Pattern:
+def build_mutant(mutant: Mutant) -> Pattern:
     """Return the pattern as its module declares it once the lines are changed; raises StaleEdit."""
-    return build_pattern(mutant.pattern, sources(mutant))
+    return build_pattern(mutant.pattern, edited_sources(mutant))
 
 
 def build_pattern(name: str, sources: dict[str, str]) -> Pattern:
@@ -120,7 +130,7 @@ def build_pattern(name: str, sources: dict[str, str]) -> Pattern:
     return replace(getattr(compiled[module], attribute), broken={})
 
 
-def sources(mutant: Mutant) -> dict[str, str]:
+def edited_sources(mutant: Mutant) -> dict[str, str]:
     """Return the edited source of each module that a mutant changes; raises StaleEdit."""
     pattern = load_pattern(mutant.pattern)
     edits = defaultdict(list)
@@ -146,27 +156,31 @@ def modules_of(pattern: Pattern) -> dict[str, set[str]]:
 
 @cache
 def source_of(module: str) -> str:
+    """Return the unedited source of a module."""
     return Path(str(import_module(module).__file__)).read_text(encoding="utf-8")
+
+
+# Editing and compiling source code.
 
 
 def _module_of(pattern: Pattern, edit: Edit) -> str:
     """Return the module that defines the edited method. The roles' own modules are searched first."""
-    own = [role.__module__ for role in pattern.roles.values()]
-    for module in [*own, *modules_of(pattern)]:
-        if _method_lines(source_of(module), edit.step) is not None:
+    role_modules = [role.__module__ for role in pattern.roles.values()]
+    for module in [*role_modules, *modules_of(pattern)]:
+        if _method_lines(source_of(module), edit.method) is not None:
             return module
-    raise StaleEdit(f"no module of {pattern.name} defines {edit.step}")
+    raise StaleEdit(f"no module of {pattern.name} defines {edit.method}")
 
 
 def _imported_pattern_modules(module: str) -> set[str]:
-    statements = _parsed(source_of(module)).body
+    statements = _parse_cached(source_of(module)).body
     imported = {str(node.module) for node in statements if isinstance(node, ast.ImportFrom)}
     return {name for name in imported if name.startswith("chaosctl.patterns.")}
 
 
 def _apply_edits(source: str, edits: list[Edit]) -> str:
     lines = source.splitlines()
-    replacements = {_line_number(source, edit): edit.replacement for edit in edits}
+    replacements = {_line_number(source, edit): edit.new for edit in edits}
     for number, replacement in replacements.items():
         line = lines[number]
         indentation = line.removesuffix(line.lstrip())
@@ -178,11 +192,11 @@ def _apply_edits(source: str, edits: list[Edit]) -> str:
 def _line_number(source: str, edit: Edit) -> int:
     """Return the number, from 0, of the line that an edit replaces; raises StaleEdit."""
     lines = source.splitlines()
-    method_lines = _method_lines(source, edit.step)
+    method_lines = _method_lines(source, edit.method)
     assert method_lines is not None, "only modules that have the method are edited"
-    matches = [number for number in method_lines if _bare_code(lines[number]) == edit.line]
+    matches = [number for number in method_lines if _bare_code(lines[number]) == edit.old]
     if len(matches) != 1:
-        raise StaleEdit(f"{edit.step} has the line `{edit.line}` {len(matches)} times, not once")
+        raise StaleEdit(f"{edit.method} has the line `{edit.old}` {len(matches)} times, not once")
     return matches[0]
 
 
@@ -191,13 +205,13 @@ def _bare_code(line: str) -> str:
     return code.strip()
 
 
-_parsed = cache(ast.parse)
+_parse_cached = cache(ast.parse)
 
 
-def _method_lines(source: str, step: str) -> range | None:
+def _method_lines(source: str, qualified_name: str) -> range | None:
     """Return a method's line numbers, from 0, or None if the module has no such method."""
-    class_name, _, method = step.partition(".")
-    for node in _parsed(source).body:
+    class_name, _, method = qualified_name.partition(".")
+    for node in _parse_cached(source).body:
         if isinstance(node, ast.ClassDef) and node.name == class_name:
             for member in node.body:
                 if isinstance(member, ast.FunctionDef | ast.AsyncFunctionDef) and member.name == method:

@@ -24,26 +24,26 @@ from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.patterns import PATTERNS
-from chaosctl.runner.run import judge_in_simulation
+from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
-from chaosctl.search.pool import Died, Pool
-from chaosctl.search.schedules import Attempt, faults_at, prepared, try_schedule
-from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
+from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.schedules import ScheduleJob, faults_at, parse_once, try_schedule
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from tests.conftest import EXPERIMENTS
 from tests.mutants.equivalent import EQUIVALENT
-from tests.mutants.hunt import SOAKS, aimed_texts
-from tests.mutants.mutant import build_pattern, modules_of, replaced, source_of
-from tests.mutants.operators import Change, changes
+from tests.mutants.hunt import SOAKS, aimed_schedules
+from tests.mutants.mutant import build_pattern, modules_of, pattern_replaced, source_of
+from tests.mutants.operators import Change, possible_changes
 
 FIRST_SEEDS = 5
 """These seeds of a soak find most mutants, so they run before anything slower."""
 
-BUG_REASONS = ("A bug in chaosctl ended", "never waited", "maximum number of steps")
+DETECTING_UNKNOWN_REASONS = ("A bug in chaosctl ended", "chaosctl ended the simulation")
 """Reasons for `unknown` that count as a detection: a node raised or looped. Other reasons can occur by chance."""
 
 
 @dataclass(frozen=True)
-class Mutant:
+class GeneratedMutant:
     """A change of one module, which the tests of any of `patterns` must notice."""
 
     module: str
@@ -51,49 +51,49 @@ class Mutant:
     change: Change
 
     @property
-    def place(self) -> str:
+    def description(self) -> str:
         """The method and the change, without a line number. This is the key in EQUIVALENT."""
         before = source_of(self.module).encode()[self.change.start : self.change.end].decode()
-        step = f"{self.module.removeprefix('chaosctl.patterns.')}.{self.change.step}"
-        return f"{step}: {_one_line(before)} -> {_one_line(self.change.text)}"
+        function = f"{self.module.removeprefix('chaosctl.patterns.')}.{self.change.function}"
+        return f"{function}: {_one_line(before)} -> {_one_line(self.change.text)}"
 
 
 @dataclass(frozen=True)
 class MutationJob:
     """A mutant, and the maximum numbers of soak seeds and explore schedules to try."""
 
-    mutant: Mutant
+    mutant: GeneratedMutant
     seeds: int
     schedules: int
 
 
 def main() -> None:
     """Choose mutants, run them, and print which survived. Exits with an error if a mutant could not be judged."""
-    options = _options()
+    options = _parse_arguments()
     chosen = _choose(options.seed, options.count, options.only)
-    equivalent = [mutant for mutant in chosen if mutant.place in EQUIVALENT]
+    equivalent = [mutant for mutant in chosen if mutant.description in EQUIVALENT]
     jobs = [MutationJob(mutant, options.seeds, options.schedules) for mutant in chosen if mutant not in equivalent]
 
     counts: Counter[str] = Counter()
     for job, result in Pool(first_detection, workers=options.workers).run(jobs):
-        if isinstance(result, Died):  # Not a detection: the bug may be in this tool.
+        if isinstance(result, JobFailure):  # Not a detection: the bug may be in this tool.
             status = "ERROR"
-            why = result.how
+            why = result.reason
         else:
-            status = "found" if result else "SURVIVED"
-            why = result
+            status = "SURVIVED" if result is None else "found"
+            why = result or ""
         counts[status] += 1
-        print(f"{status:8}  {job.mutant.place}\n          {why}", flush=True)
+        print(f"{status:8}  {job.mutant.description}\n          {why}", flush=True)
 
     for mutant in equivalent:
-        print(f"equivalent  {mutant.place}\n          {EQUIVALENT[mutant.place]}")
+        print(f"equivalent  {mutant.description}\n          {EQUIVALENT[mutant.description]}")
     share = counts["found"] / max(1, len(jobs))
     print(f"{counts['found']} of {len(jobs)} mutants found, {share:.0%}; {len(equivalent)} are equivalent")
     if counts["ERROR"]:
         raise SystemExit(f"{counts['ERROR']} mutants could not be judged")
 
 
-def mutants() -> list[Mutant]:
+def generate_mutants() -> list[GeneratedMutant]:
     """Return every mutant of every module, with the patterns that use it: those that the module declares come first."""
     declaring: defaultdict[str, list[str]] = defaultdict(list)
     using: defaultdict[str, list[str]] = defaultdict(list)
@@ -107,31 +107,31 @@ def mutants() -> list[Mutant]:
     for module in sorted(using):
         importing = [pattern for pattern in using[module] if pattern not in declaring[module]]
         patterns = (*declaring[module], *importing)
-        all_mutants += [Mutant(module, patterns, change) for change in changes(source_of(module))]
+        all_mutants += [GeneratedMutant(module, patterns, change) for change in possible_changes(source_of(module))]
     return all_mutants
 
 
-def first_detection(job: MutationJob) -> str:
-    """Describe the first run that detects a mutant, or return "" if it survives."""
+def first_detection(job: MutationJob) -> str | None:
+    """Describe the first run that detects a mutant, or return None if it survives."""
     mutant = job.mutant
-    changed = {mutant.module: mutant.change.applied(source_of(mutant.module))}
-    prepared.cache_clear()  # It has the pattern of the last job.
+    changed = {mutant.module: mutant.change.apply_to(source_of(mutant.module))}
+    parse_once.cache_clear()  # It has the pattern of the last job.
     for name in mutant.patterns:
         try:
             pattern = build_pattern(name, changed)
         except Exception as error:
             return f"{type(error).__name__} on import"
-        with replaced(name, pattern):
-            if detection := next(_detections(name, job), ""):
+        with pattern_replaced(name, pattern):
+            if detection := next(_detections(name, job), None):
                 return detection
-    return ""
+    return None
 
 
-def _choose(seed: int, count: int, only: str) -> list[Mutant]:
+def _choose(seed: int, count: int, only: str) -> list[GeneratedMutant]:
     """Return up to `count` random mutants whose description contains `only`."""
-    all_mutants = mutants()
+    all_mutants = generate_mutants()
     shuffled = Random(seed).sample(all_mutants, len(all_mutants))
-    matching = [mutant for mutant in shuffled if only in mutant.place]
+    matching = [mutant for mutant in shuffled if only in mutant.description]
     return matching[:count]
 
 
@@ -153,20 +153,20 @@ def _detections(pattern: str, job: MutationJob) -> Iterator[str]:
 def _soak_failures(soak: Experiment, seeds: range) -> Iterator[str]:
     text = dump(soak)
     for seed in seeds:
-        verdict, why = _verdict(Trial(text, seed, swarm=True))
-        if verdict in ("fail", BROKEN) or any(bug in why for bug in BUG_REASONS):
+        verdict, why = _simulate(SeedJob(text, seed, swarm=True))
+        if verdict in ("fail", RUN_ERROR_VERDICT) or any(bug in why for bug in DETECTING_UNKNOWN_REASONS):
             yield f"soak, seed {seed}: {why}"
 
 
 def _aimed_failures(pattern: str) -> Iterator[str]:
-    for text in aimed_texts(pattern):
-        verdict, why = _verdict(Trial(text, load(text, catalogue()).seed or 0))
-        if verdict in ("fail", BROKEN):
+    for text in aimed_schedules(pattern):
+        verdict, why = _simulate(SeedJob(text, load(text, catalogue()).seed or 0))
+        if verdict in ("fail", RUN_ERROR_VERDICT):
             yield f"aimed at another bug: {why}"
 
 
 def _unexpected_verdict(name: str, experiment: Experiment) -> Iterator[str]:
-    verdict, why = _verdict(Trial(dump(experiment), experiment.seed or 0))
+    verdict, why = _simulate(SeedJob(dump(experiment), experiment.seed or 0))
     if verdict != experiment.expect.verdict:
         yield f"{name}: {verdict}: {why}"
 
@@ -180,12 +180,14 @@ def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
 
     # The other seeds run only if the first ones look worse, to tell a regression from chance.
     other_seeds = baseline.SEEDS[len(baseline.SCREENING_SEEDS) :]
-    results: list[Result] = []
+    results: list[SeedResult] = []
     for seeds in (baseline.SCREENING_SEEDS, other_seeds):
-        results += [run_trial(Trial(before.experiment, seed)) for seed in seeds]
-        now = baseline.summary(before.experiment, results)
+        results += [run_seed(SeedJob(before.experiment, seed)) for seed in seeds]
+        now = baseline.from_results(before.experiment, results)
         has_all_seeds = seeds == other_seeds
-        differences = baseline.changes(before, now, experiment.expect.tolerance, is_chance_allowed=has_all_seeds)
+        differences = baseline.find_changes(
+            before, now, experiment.expect.tolerance, require_significance=has_all_seeds
+        )
         if not any(difference.is_worse for difference in differences):
             return
 
@@ -198,21 +200,21 @@ def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iter
     """Try up to `schedules` single faults, spread evenly over all that `explore` would try."""
     text = dump(experiment)
     seed = experiment.seed or 0
-    undisturbed = try_schedule(Attempt(text, seed, (), occurrences=1))
-    faults = [fault for _, place in undisturbed.places for fault in faults_at(place)]
+    undisturbed = try_schedule(ScheduleJob(text, seed, (), occurrences=1))
+    faults = [fault for _, place in undisturbed.reached for fault in faults_at(place)]
     stride = len(faults) // schedules + 1
     for fault in faults[::stride]:
-        outcome = try_schedule(Attempt(text, seed, (fault,)))
+        outcome = try_schedule(ScheduleJob(text, seed, (fault,)))
         if outcome.violated:
             yield f"explore {name}, {fault}: {outcome.why}"
 
 
-def _verdict(trial: Trial) -> tuple[str, str]:
+def _simulate(job: SeedJob) -> tuple[str, str]:
     """Return a run's verdict, and why."""
     try:
-        _, verdict = judge_in_simulation(plan_of(trial), messages_wanted=True)
+        _, verdict = judge_in_simulation(plan_of(job), messages_wanted=True)
     except RunError as error:
-        return BROKEN, str(error)
+        return RUN_ERROR_VERDICT, str(error)
     return verdict.verdict, verdict.why
 
 
@@ -233,7 +235,7 @@ def _one_line(code: str) -> str:
     return " ".join(code.split())
 
 
-def _options() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--seed", type=int, default=1, help="chooses the mutants (default %(default)s)")
     parser.add_argument("--count", type=int, default=50, help="number of mutants (default %(default)s)")

@@ -1,8 +1,10 @@
-"""Every small change that a set of standard operators can make to a source text, each at one place.
+"""The mutation operators: they list every small change that mutation.py may make to the source of a pattern.
+
+For example, `if ballot < self.promised:` yields two changes, `<=` for `<` and the negated condition.
 
 The operators are the sufficient set of Offutt et al., "An experimental determination of sufficient mutant operators"
-(TOSEM 1996), without those for numbers' signs, and the deletion of statements (Deng, Offutt, Li, 2013). Two are for
-protocols: a sync that is left out, and a message or sync that changes its place with its neighbour.
+(TOSEM 1996), without those for the signs of numbers, plus the deletion of statements (Deng, Offutt, Li, 2013). Two more
+are for protocols: a sync is left out, or a message or a sync changes places with the statement next to it.
 """
 
 import ast
@@ -10,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
-COMPARISONS: dict[type[ast.cmpop], str] = {
+CHANGED_COMPARISONS: dict[type[ast.cmpop], str] = {
     ast.Lt: "<=",
     ast.LtE: "<",
     ast.Gt: ">=",
@@ -31,29 +33,30 @@ DECLARATION_SUFFIXES = ("Options", "Message", "Event", "Struct")
 
 @dataclass(frozen=True)
 class Change:
-    """One change: in `step` ("Acceptor.on_accept") the bytes from `start` to `end` become `text`."""
+    """One change of a module: the bytes from `start` to `end` become `text`."""
 
     operator: str
-    step: str
+    function: str
+    """Where the change is, such as "Acceptor.on_accept"."""
     start: int
     end: int
     text: str
 
-    def applied(self, source: str) -> str:
+    def apply_to(self, source: str) -> str:
         """Return the source with the change."""
         code = source.encode()
         return (code[: self.start] + self.text.encode() + code[self.end :]).decode()
 
 
-def changes(source: str) -> list[Change]:
+def possible_changes(source: str) -> list[Change]:
     """Return every change of a module's functions and methods, in the order of the text.
 
     Declarations, events and assertions are skipped, because they do not affect the protocol.
     """
-    return sorted(_Changes(source).of_module(), key=lambda change: (change.start, change.end, change.operator))
+    return sorted(_ChangeFinder(source).walk_module(), key=lambda change: (change.start, change.end, change.operator))
 
 
-class _Changes:
+class _ChangeFinder:
     """Walks a module's syntax tree. A change edits the text, so the rest of the source keeps its layout."""
 
     def __init__(self, source: str) -> None:
@@ -61,59 +64,59 @@ class _Changes:
         self._line_offsets = [0]  # In bytes.
         for line in self._source.splitlines(keepends=True):
             self._line_offsets.append(self._line_offsets[-1] + len(line))
-        self._step = ""  # The function that is being walked.
+        self._function = ""  # The function that is being walked.
 
-    def of_module(self) -> Iterator[Change]:
+    def walk_module(self) -> Iterator[Change]:
         for node in ast.parse(self._source).body:
             if not isinstance(node, ast.ClassDef):
-                yield from self._of_functions([node], prefix="")
+                yield from self._walk_functions([node], prefix="")
             elif not _is_broken_variant(node) and not _is_declaration(node):
-                yield from self._of_functions(node.body, prefix=f"{node.name}.")
+                yield from self._walk_functions(node.body, prefix=f"{node.name}.")
 
-    def _of_functions(self, nodes: list[ast.stmt], prefix: str) -> Iterator[Change]:
+    def _walk_functions(self, nodes: list[ast.stmt], prefix: str) -> Iterator[Change]:
         for node in nodes:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not _returns_placement(node):
-                self._step = prefix + node.name
-                yield from self._of_body(node.body)
+                self._function = prefix + node.name
+                yield from self._walk_body(node.body)
 
-    def _of_body(self, body: list[ast.stmt]) -> Iterator[Change]:
+    def _walk_body(self, body: list[ast.stmt]) -> Iterator[Change]:
         for first, second in pairwise(body):
             if _are_swappable(first, second):
                 yield self._swap(first, second)
         for statement in body:
             if _affects_protocol(statement):
-                yield from self._of_statement(statement)
-                yield from self._of_children(statement)
+                yield from self._walk_statement(statement)
+                yield from self._walk_children(statement)
 
-    def _of_statement(self, node: ast.stmt) -> Iterator[Change]:
+    def _walk_statement(self, node: ast.stmt) -> Iterator[Change]:
         if _is_removable(node):
             operator = "skip a sync" if _is_sync(node) else "drop a statement"
             yield self._replace(operator, node, "pass")
         if isinstance(node, ast.If | ast.While) and not isinstance(node.test, ast.Constant):
             yield self._negate(node.test)
 
-    def _of_children(self, node: ast.stmt) -> Iterator[Change]:
+    def _walk_children(self, node: ast.stmt) -> Iterator[Change]:
         """Yield the changes of the blocks and expressions in a statement."""
         for name, field in ast.iter_fields(node):
             if name in ("body", "orelse", "finalbody"):
-                yield from self._of_body(field)
+                yield from self._walk_body(field)
             elif name == "handlers":
                 for handler in field:
-                    yield from self._of_body(handler.body)
+                    yield from self._walk_body(handler.body)
             elif name not in ("annotation", "type_params"):
                 children = field if isinstance(field, list) else [field]
                 for child in children:
                     if isinstance(child, ast.expr | ast.withitem):
-                        yield from self._of_expression(child)
+                        yield from self._walk_expression(child)
 
-    def _of_expression(self, node: ast.AST) -> Iterator[Change]:
+    def _walk_expression(self, node: ast.AST) -> Iterator[Change]:
         if _is_emit(node):
             return
         match node:
             case ast.IfExp(test=test):
                 yield self._negate(test)
             case ast.Compare(left=left, ops=[operator], comparators=[right]):
-                text = f"{self._text(left)} {COMPARISONS[type(operator)]} {self._text(right)}"
+                text = f"{self._text(left)} {CHANGED_COMPARISONS[type(operator)]} {self._text(right)}"
                 yield self._replace("change a comparison", node, text)
             case ast.BoolOp(op=operator, values=operands):
                 word = " or " if isinstance(operator, ast.And) else " and "
@@ -130,21 +133,21 @@ class _Changes:
             case ast.Call(func=ast.Name(id=name)) if name in OPPOSITE_CALLS:
                 yield self._replace("swap min, max or any, all", node.func, OPPOSITE_CALLS[name])
         for child in ast.iter_child_nodes(node):
-            yield from self._of_expression(child)
+            yield from self._walk_expression(child)
 
     def _swap(self, first: ast.stmt, second: ast.stmt) -> Change:
         indentation = " " * first.col_offset
         text = f"{self._text(second)}\n{indentation}{self._text(first)}"
         start = self._byte_range(first).start
         end = self._byte_range(second).stop
-        return Change("swap statements", self._step, start, end, text)
+        return Change("swap statements", self._function, start, end, text)
 
     def _negate(self, condition: ast.expr) -> Change:
         return self._replace("negate a condition", condition, f"not ({self._text(condition)})")
 
     def _replace(self, operator: str, node: ast.expr | ast.stmt, text: str) -> Change:
         byte_range = self._byte_range(node)
-        return Change(operator, self._step, byte_range.start, byte_range.stop, text)
+        return Change(operator, self._function, byte_range.start, byte_range.stop, text)
 
     def _text(self, node: ast.expr | ast.stmt) -> str:
         return self._source[self._byte_range(node)].decode()
@@ -156,6 +159,9 @@ class _Changes:
             self._line_offsets[node.lineno - 1] + node.col_offset,
             self._line_offsets[node.end_lineno - 1] + node.end_col_offset,
         )
+
+
+# Questions about syntax nodes.
 
 
 def _is_broken_variant(node: ast.ClassDef) -> bool:
@@ -175,6 +181,7 @@ def _returns_placement(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
 
 
 def _affects_protocol(node: ast.stmt) -> bool:
+    """Return False for a statement that only documents, asserts or reports."""
     if isinstance(node, ast.If) and not node.orelse:
         return not all(_is_emit(statement) for statement in node.body)
     return not (isinstance(node, ast.Assert) or _is_emit(node) or _is_docstring(node))
@@ -206,14 +213,14 @@ def _is_emit(node: ast.AST) -> bool:
 def _is_removable(node: ast.stmt) -> bool:
     """Return whether the statement can be dropped without leaving a local name unbound."""
     if isinstance(node, ast.Assign):
-        parts = [part for target in node.targets for part in _parts(target)]
+        parts = [part for target in node.targets for part in _unpacked_targets(target)]
         return any(isinstance(part, ast.Attribute | ast.Subscript) for part in parts)
     if isinstance(node, ast.Return):
         return node.value is None
     return isinstance(node, ast.Expr | ast.AugAssign | ast.Continue | ast.Break)
 
 
-def _parts(target: ast.expr) -> list[ast.expr]:
+def _unpacked_targets(target: ast.expr) -> list[ast.expr]:
     return target.elts if isinstance(target, ast.Tuple) else [target]
 
 

@@ -1,67 +1,92 @@
-"""Hand-written mutants of `orders`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `orders`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
-
-def _mutant(name: str, step: str, line: str, replacement: str, check: str, schedule: str) -> Mutant:
-    return Mutant("orders", name, (Edit(step, line, replacement),), check, f"orders/{schedule}")
-
-
 ORDERS = (
-    _mutant(
-        "asks-another-stock",
-        "Storefront.reserve",
-        "await self.sleep(self.options.request_timeout)",
-        'order.asked = self.random.choice(self.placement["stock"])',
-        "sold-once",
-        "answers-lost",
+    # After a timeout, the order goes to another stock, although the first may have sold a unit.
+    Mutant(
+        pattern="orders",
+        name="asks-another-stock",
+        edits=(
+            Edit(
+                "Storefront.reserve",
+                old="await self.sleep(self.options.request_timeout)",
+                new='order.asked = self.random.choice(self.placement["stock"])',
+            ),
+        ),
+        check="sold-once",
+        schedule="orders/answers-lost",
     ),
-    _mutant(
-        "tries-one-stock",
-        "Storefront.choose_stock",
-        'untried = [stock for stock in self.placement["stock"] if stock not in order.tried]',
-        'untried = [] if order.tried else self.placement["stock"]',
-        "orders-settled",
-        "few",
+    # An order is refused as soon as one stock has no unit.
+    Mutant(
+        pattern="orders",
+        name="tries-one-stock",
+        edits=(
+            Edit(
+                "Storefront.choose_stock",
+                old='untried = [stock for stock in self.placement["stock"] if stock not in order.tried]',
+                new='untried = [] if order.tried else self.placement["stock"]',
+            ),
+        ),
+        check="orders-settled",
+        schedule="orders/few",
     ),
-    _mutant(
-        "forgets-open-orders",
-        "Storefront.start",
-        'if order.status == "pending":',
-        "if order.sold and not order.asked:",
-        "orders-settled",
-        "storefront-crash",
+    # A restart continues only some of the pending orders.
+    Mutant(
+        pattern="orders",
+        name="forgets-open-orders",
+        edits=(
+            Edit("Storefront.start", old='if order.status == "pending":', new="if order.sold and not order.asked:"),
+        ),
+        check="orders-settled",
+        schedule="orders/storefront-crash",
     ),
-    _mutant(
-        "charges-again",
-        "Till.on_charge",
-        "if charge.number not in self.charged:",
-        "if charge.number:",
-        "sold-once",
-        "answers-lost",
+    # A till charges a repeated request again.
+    Mutant(
+        pattern="orders",
+        name="charges-again",
+        edits=(Edit("Till.on_charge", old="if charge.number not in self.charged:", new="if charge.number:"),),
+        check="sold-once",
+        schedule="orders/answers-lost",
     ),
-    _mutant(
-        "gives-up-charging",
-        "Storefront.charge",
-        "await self.sleep(self.options.request_timeout)",
-        "return",
-        "orders-settled",
-        "till-unreachable",
+    # An order counts as filled although the till never answered.
+    Mutant(
+        pattern="orders",
+        name="gives-up-charging",
+        edits=(Edit("Storefront.charge", old="await self.sleep(self.options.request_timeout)", new="return"),),
+        check="orders-settled",
+        schedule="orders/till-unreachable",
     ),
-    _mutant(
-        "age-from-reply",
-        "Storefront.ask_levels",
-        "self.levels[stock] = CachedLevels(asked_at, answer.left)",
-        "self.levels[stock] = CachedLevels(Timestamp(self.now(), self.round), answer.left)",
-        "soft-state-bounded",
-        "late-levels",
+    # The age of stock levels counts from the answer, not from the question.
+    Mutant(
+        pattern="orders",
+        name="age-from-reply",
+        edits=(
+            Edit(
+                "Storefront.ask_levels",
+                old="self.levels[stock] = CachedLevels(asked_at, answer.left)",
+                new="self.levels[stock] = CachedLevels(Timestamp(self.now(), self.round), answer.left)",
+            ),
+        ),
+        check="soft-state-bounded",
+        schedule="orders/late-levels",
     ),
-    _mutant(
-        "accepts-stale-messages",
-        "Storefront.on_share",
-        "if number not in self.orders or order.step > self.orders[number].step:",
-        "if number not in self.orders or order.step != self.orders[number].step:",
-        "orders-settled",
-        "stale-messages",
+    # A late copy of an order overwrites a newer one.
+    Mutant(
+        pattern="orders",
+        name="accepts-stale-messages",
+        edits=(
+            Edit(
+                "Storefront.on_share",
+                old="if number not in self.orders or order.step > self.orders[number].step:",
+                new="if number not in self.orders or order.step != self.orders[number].step:",
+            ),
+        ),
+        check="orders-settled",
+        schedule="orders/stale-messages",
     ),
 )

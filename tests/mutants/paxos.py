@@ -1,256 +1,280 @@
-"""Hand-written mutants of `paxos`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `paxos`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 PAXOS = (
+    # A proposer adopts the first reported value, not that of the highest ballot.
     Mutant(
-        "paxos",
-        "first-value",
-        (
+        pattern="paxos",
+        name="first-value",
+        edits=(
             Edit(
                 "Proposer.pick_value",
-                "return max(reported, key=lambda proposal: proposal.ballot).value",
-                "return reported[0].value",
+                old="return max(reported, key=lambda proposal: proposal.ballot).value",
+                new="return reported[0].value",
             ),
         ),
-        "agreement",
-        "paxos/two-values-reported",
+        check="agreement",
+        schedule="paxos/two-values-reported",
     ),
+    # A proposer adopts the most frequent reported value.
     Mutant(
-        "paxos",
-        "majority-value",
-        (
+        pattern="paxos",
+        name="majority-value",
+        edits=(
             Edit(
                 "Proposer.pick_value",
-                "return max(reported, key=lambda proposal: proposal.ballot).value",
-                """
+                old="return max(reported, key=lambda proposal: proposal.ballot).value",
+                new="""
                 values = [proposal.value for proposal in reported]
                 return max(values, key=values.count)
                 """,
             ),
         ),
-        "agreement",
-        "paxos/two-values-reported",
+        check="agreement",
+        schedule="paxos/two-values-reported",
     ),
+    # A proposer makes up a value that no client sent.
     Mutant(
-        "paxos",
-        "proposes-nothing",
-        (Edit("Proposer.pick_value", "return self.waiting[0].value", 'return "nothing"'),),
-        "validity",
-        "paxos/no-fault",
+        pattern="paxos",
+        name="proposes-nothing",
+        edits=(Edit("Proposer.pick_value", old="return self.waiting[0].value", new='return "nothing"'),),
+        check="validity",
+        schedule="paxos/no-fault",
     ),
+    # Accepting a ballot does not raise the promise.
     Mutant(
-        "paxos",
-        "accept-silent",
-        (
+        pattern="paxos",
+        name="accept-silent",
+        edits=(
             Edit(
                 "Acceptor.on_accept",
-                "self.promised, self.accepted = accept.ballot, Proposal(accept.ballot, accept.value)",
-                "self.accepted = Proposal(accept.ballot, accept.value)",
+                old="self.promised, self.accepted = accept.ballot, Proposal(accept.ballot, accept.value)",
+                new="self.accepted = Proposal(accept.ballot, accept.value)",
             ),
         ),
-        "agreement",
-        "paxos/late-accept-below",
+        check="agreement",
+        schedule="paxos/late-accept-below",
     ),
+    # An acceptor stores a new value under the ballot that it accepted first.
     Mutant(
-        "paxos",
-        "accept-old-ballot",
-        (
+        pattern="paxos",
+        name="accept-old-ballot",
+        edits=(
             Edit(
                 "Acceptor.on_accept",
-                "self.promised, self.accepted = accept.ballot, Proposal(accept.ballot, accept.value)",
-                """
+                old="self.promised, self.accepted = accept.ballot, Proposal(accept.ballot, accept.value)",
+                new="""
                 first = accept.ballot if self.accepted is None else self.accepted.ballot
                 self.promised, self.accepted = accept.ballot, Proposal(first, accept.value)
                 """,
             ),
         ),
-        "agreement",
-        "paxos/accepted-twice",
+        check="agreement",
+        schedule="paxos/accepted-twice",
     ),
+    # A restart forgets the accepted proposal.
     Mutant(
-        "paxos",
-        "volatile-accepted",
-        (
+        pattern="paxos",
+        name="volatile-accepted",
+        edits=(
             Edit(
                 "Acceptor.start",
-                'self.accepted: Proposal | None = self.store.get("accepted", Proposal | None, None)',
-                "self.accepted: Proposal | None = None",
+                old='self.accepted: Proposal | None = self.store.get("accepted", Proposal | None, None)',
+                new="self.accepted: Proposal | None = None",
             ),
         ),
-        "agreement",
-        "paxos/acceptor-forgets",
+        check="agreement",
+        schedule="paxos/acceptor-forgets",
     ),
+    # A late Prepare lowers the promise.
     Mutant(
-        "paxos",
-        "lowers-promise",
-        (
-            Edit(
-                "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:",
-                "if False:",
-            ),
+        pattern="paxos",
+        name="lowers-promise",
+        edits=(Edit("Acceptor.on_prepare", old="if prepare.ballot < self.promised:", new="if False:"),),
+        check="promise-kept",
+        schedule="paxos/late-prepare-below",
+    ),
+    # A restart forgets the round, so a ballot is used twice.
+    Mutant(
+        pattern="paxos",
+        name="volatile-ballot",
+        edits=(
+            Edit("Proposer.start", old='self.round: int = self.store.get("round", int, 0)', new="self.round: int = 0"),
         ),
-        "promise-kept",
-        "paxos/late-prepare-below",
+        check="one-value-a-ballot",
+        schedule="paxos/round-forgotten",
     ),
+    # Ballots lack the proposer's name, so two proposers can share one.
     Mutant(
-        "paxos",
-        "volatile-ballot",
-        (Edit("Proposer.start", 'self.round: int = self.store.get("round", int, 0)', "self.round: int = 0"),),
-        "one-value-a-ballot",
-        "paxos/round-forgotten",
-    ),
-    Mutant(
-        "paxos",
-        "no-id",
-        (
+        pattern="paxos",
+        name="no-id",
+        edits=(
             Edit(
                 "Proposer.prepare",
-                "self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
-                'self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
+                old="self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
+                new='self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
             ),
         ),
-        "one-value-a-ballot",
-        "paxos/same-round",
+        check="one-value-a-ballot",
+        schedule="paxos/same-round",
     ),
+    # Promises for an earlier ballot count for this one.
     Mutant(
-        "paxos",
-        "stale-promises",
-        (
+        pattern="paxos",
+        name="stale-promises",
+        edits=(
             Edit(
                 "Proposer.on_promise",
-                "if self.phase != PREPARING or promise.ballot != self.ballot:",
-                "if self.phase != PREPARING:",
+                old="if self.phase != PREPARING or promise.ballot != self.ballot:",
+                new="if self.phase != PREPARING:",
             ),
         ),
-        "adoption",
-        "paxos/stale-promise",
+        check="adoption",
+        schedule="paxos/stale-promise",
     ),
+    # Acceptances of an earlier ballot count for this one.
     Mutant(
-        "paxos",
-        "stale-acceptances",
-        (
+        pattern="paxos",
+        name="stale-acceptances",
+        edits=(
             Edit(
                 "Proposer.on_accepted",
-                "if self.phase != ACCEPTING or accepted.ballot != self.ballot:",
-                "if self.phase != ACCEPTING:",
+                old="if self.phase != ACCEPTING or accepted.ballot != self.ballot:",
+                new="if self.phase != ACCEPTING:",
             ),
         ),
-        "learned-is-chosen",
-        "paxos/stale-acceptance",
+        check="learned-is-chosen",
+        schedule="paxos/stale-acceptance",
     ),
+    # A promise that comes after the quorum starts phase 2 again.
     Mutant(
-        "paxos",
-        "proposes-again",
-        (
+        pattern="paxos",
+        name="proposes-again",
+        edits=(
             Edit(
                 "Proposer.on_promise",
-                "if self.phase != PREPARING or promise.ballot != self.ballot:",
-                "if self.phase == IDLE or promise.ballot != self.ballot:",
+                old="if self.phase != PREPARING or promise.ballot != self.ballot:",
+                new="if self.phase == IDLE or promise.ballot != self.ballot:",
             ),
         ),
-        "one-value-a-ballot",
-        "paxos/third-promise-late",
+        check="one-value-a-ballot",
+        schedule="paxos/third-promise-late",
     ),
+    # A repeated Accept has the client's value instead of the adopted one.
     Mutant(
-        "paxos",
-        "repeats-own-value",
-        (
+        pattern="paxos",
+        name="repeats-own-value",
+        edits=(
             Edit(
                 "Proposer.retransmit",
-                "await self.tell_acceptors(Accept(ballot=ballot, value=self.value))",
-                "await self.tell_acceptors(Accept(ballot=ballot, value=self.waiting[0].value))",
+                old="await self.tell_acceptors(Accept(ballot=ballot, value=self.value))",
+                new="await self.tell_acceptors(Accept(ballot=ballot, value=self.waiting[0].value))",
             ),
         ),
-        "one-value-a-ballot",
-        "paxos/accept-repeated",
+        check="one-value-a-ballot",
+        schedule="paxos/accept-repeated",
     ),
+    # A duplicated promise counts twice.
     Mutant(
-        "paxos",
-        "counts-promises",
-        (
+        pattern="paxos",
+        name="counts-promises",
+        edits=(
             Edit(
                 "Proposer.on_promise",
-                "self.promises[promise.src] = promise.accepted",
-                'self.promises[f"{promise.src} {len(self.promises)}"] = promise.accepted',
+                old="self.promises[promise.src] = promise.accepted",
+                new='self.promises[f"{promise.src} {len(self.promises)}"] = promise.accepted',
             ),
         ),
-        "adoption",
-        "paxos/promise-doubled",
+        check="adoption",
+        schedule="paxos/promise-doubled",
     ),
+    # A duplicated acceptance counts twice.
     Mutant(
-        "paxos",
-        "counts-acceptances",
-        (
+        pattern="paxos",
+        name="counts-acceptances",
+        edits=(
             Edit(
                 "Proposer.on_accepted",
-                "self.accepted_by.add(accepted.src)",
-                'self.accepted_by.add(f"{accepted.src} {len(self.accepted_by)}")',
+                old="self.accepted_by.add(accepted.src)",
+                new='self.accepted_by.add(f"{accepted.src} {len(self.accepted_by)}")',
             ),
         ),
-        "learned-is-chosen",
-        "paxos/acceptance-doubled",
+        check="learned-is-chosen",
+        schedule="paxos/acceptance-doubled",
     ),
+    # Half of the acceptors is a quorum.
     Mutant(
-        "paxos",
-        "half-quorum",
-        (
+        pattern="paxos",
+        name="half-quorum",
+        edits=(
             Edit(
                 "Proposer.phase_2_quorum",
-                'return self.options.acceptances_of(self.placement["acceptor"])',
-                'return len(self.placement["acceptor"]) // 2',
+                old='return self.options.acceptances_needed(self.placement["acceptor"])',
+                new='return len(self.placement["acceptor"]) // 2',
             ),
             Edit(
                 "Proposer.phase_1_quorum",
-                'return self.options.promises_of(self.placement["acceptor"])',
-                'return len(self.placement["acceptor"]) // 2',
+                old='return self.options.promises_needed(self.placement["acceptor"])',
+                new='return len(self.placement["acceptor"]) // 2',
             ),
         ),
-        "agreement",
-        "paxos/two-halves",
+        check="agreement",
+        schedule="paxos/two-halves",
     ),
+    # A learner counts a duplicated message twice.
     Mutant(
-        "paxos",
-        "learner-counter",
-        (Edit("Learner.on_learn", "acceptors.add(learn.src)", 'acceptors.add(f"{learn.src} {len(acceptors)}")'),),
-        "learned-is-chosen",
-        "paxos/acceptance-doubled",
+        pattern="paxos",
+        name="learner-counter",
+        edits=(
+            Edit(
+                "Learner.on_learn", old="acceptors.add(learn.src)", new='acceptors.add(f"{learn.src} {len(acceptors)}")'
+            ),
+        ),
+        check="learned-is-chosen",
+        schedule="paxos/acceptance-doubled",
     ),
+    # A learner adds up acceptances of one value under different ballots.
     Mutant(
-        "paxos",
-        "learner-across-ballots",
-        (
+        pattern="paxos",
+        name="learner-across-ballots",
+        edits=(
             Edit(
                 "Learner.on_learn",
-                "acceptors = self.acceptors_of.setdefault(learn.ballot, set())",
-                "acceptors = self.acceptors_of.setdefault((0, str(learn.value)), set())",
+                old="acceptors = self.acceptors_of.setdefault(learn.ballot, set())",
+                new="acceptors = self.acceptors_of.setdefault((0, str(learn.value)), set())",
             ),
         ),
-        "learned-is-chosen",
-        "paxos/same-value-two-ballots",
+        check="learned-is-chosen",
+        schedule="paxos/same-value-two-ballots",
     ),
+    # A learner takes half of the acceptors for a quorum.
     Mutant(
-        "paxos",
-        "learner-half",
-        (
+        pattern="paxos",
+        name="learner-half",
+        edits=(
             Edit(
                 "Learner.phase_2_quorum",
-                'return self.options.acceptances_of(self.placement["acceptor"])',
-                'return len(self.placement["acceptor"]) // 2',
+                old='return self.options.acceptances_needed(self.placement["acceptor"])',
+                new='return len(self.placement["acceptor"]) // 2',
             ),
         ),
-        "learned-is-chosen",
-        "paxos/two-of-four",
+        check="learned-is-chosen",
+        schedule="paxos/two-of-four",
     ),
+    # After a restart, a learner believes a single acceptor.
     Mutant(
-        "paxos",
-        "learner-forgets",
-        (
+        pattern="paxos",
+        name="learner-forgets",
+        edits=(
             Edit(
                 "Learner.start",
-                "self.learned: Value | None = None",
-                """
+                old="self.learned: Value | None = None",
+                new="""
                 self.learned: Value | None = None
                 self.is_back = self.store.get("been-here", bool, False)
                 self.store.put("been-here", True)
@@ -259,57 +283,58 @@ PAXOS = (
             ),
             Edit(
                 "Learner.phase_2_quorum",
-                'return self.options.acceptances_of(self.placement["acceptor"])',
-                'return 1 if self.is_back else int(self.options.acceptances_of(self.placement["acceptor"]))',
+                old='return self.options.acceptances_needed(self.placement["acceptor"])',
+                new='return 1 if self.is_back else int(self.options.acceptances_needed(self.placement["acceptor"]))',
             ),
         ),
-        "agreement",
-        "paxos/stale-messages",
+        check="agreement",
+        schedule="paxos/stale-messages",
     ),
 )
 
 PAXOS_CONTROLS = (
+    # An acceptor answers a lower Prepare, but keeps its higher promise.
     Mutant(
-        "paxos",
-        "promises-below-without-lowering",
-        (
+        pattern="paxos",
+        name="promises-below-without-lowering",
+        edits=(
+            Edit("Acceptor.on_prepare", old="if prepare.ballot < self.promised:", new="if False:"),
             Edit(
-                "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:",
-                "if False:",
+                "Acceptor.keep_promise", old="self.promised = ballot", new="self.promised = max(self.promised, ballot)"
             ),
-            Edit("Acceptor.keep_promise", "self.promised = ballot", "self.promised = max(self.promised, ballot)"),
             Edit(
                 "Acceptor.keep_promise",
-                'self.store.put("promised", ballot)',
-                'self.store.put("promised", self.promised)',
+                old='self.store.put("promised", ballot)',
+                new='self.store.put("promised", self.promised)',
             ),
         ),
     ),
+    # A repeated Prepare is refused, which only costs another ballot.
     Mutant(
-        "paxos",
-        "refuses-the-same-prepare-again",
-        (
+        pattern="paxos",
+        name="refuses-the-same-prepare-again",
+        edits=(
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:",
-                "if prepare.ballot <= self.promised:",
+                old="if prepare.ballot < self.promised:",
+                new="if prepare.ballot <= self.promised:",
             ),
         ),
     ),
+    # Two proposers may share a ballot, but each acceptor promises it only once.
     Mutant(
-        "paxos",
-        "no-id-compared-strictly",
-        (
+        pattern="paxos",
+        name="no-id-compared-strictly",
+        edits=(
             Edit(
                 "Proposer.prepare",
-                "self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
-                'self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
+                old="self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}",
+                new='self.phase, self.ballot, self.promises = PREPARING, (self.round, ""), {}',
             ),
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:",
-                "if prepare.ballot <= self.promised:",
+                old="if prepare.ballot < self.promised:",
+                new="if prepare.ballot <= self.promised:",
             ),
         ),
     ),

@@ -1,116 +1,134 @@
-"""Hand-written mutants of `quorum-register`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `quorum-register`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 QUORUM_REGISTER = (
+    # Timestamps lack the writer, so two writes can share one.
     Mutant(
-        "quorum-register",
-        "no-writer-id",
-        (
+        pattern="quorum-register",
+        name="no-writer-id",
+        edits=(
             Edit(
-                "Replica.choose",
-                "return (self.issued[key], self.node_id, self.starts), round_.request.value",
-                'return (self.issued[key], "", 0), round_.request.value',
+                "Replica.choose_copy",
+                old="return Copy(Timestamp(counter, self.node_id, self.starts), round_.request.value)",
+                new='return Copy(Timestamp(counter, "", 0), round_.request.value)',
             ),
         ),
-        "linearizable",
-        "quorum-register/two-writers",
+        check="linearizable",
+        schedule="quorum-register/two-writers",
     ),
+    # Two concurrent writes through one node get the same timestamp.
     Mutant(
-        "quorum-register",
-        "same-stamp-twice",
-        (
+        pattern="quorum-register",
+        name="same-stamp-twice",
+        edits=(
             Edit(
-                "Replica.choose",
-                "self.issued[key] = max(highest[0][0], self.issued.get(key, 0)) + 1",
-                "self.issued[key] = highest[0][0] + 1",
+                "Replica.choose_copy",
+                old="counter = max(newest.timestamp.counter, self.last_counter.get(key, 0)) + 1",
+                new="counter = newest.timestamp.counter + 1",
             ),
         ),
-        "linearizable",
-        "quorum-register/one-writer-twice",
+        check="linearizable",
+        schedule="quorum-register/one-writer-twice",
     ),
+    # A node does not count its restarts, so it can repeat a timestamp.
     Mutant(
-        "quorum-register",
-        "stamp-reused-after-restart",
-        (Edit("Replica.start", 'self.starts = self.store.get("boot", int, 0) + 1', "self.starts = 1"),),
-        "linearizable",
-        "quorum-register/writer-forgets",
+        pattern="quorum-register",
+        name="stamp-reused-after-restart",
+        edits=(Edit("Replica.start", old='self.starts = self.store.get("boot", int, 0) + 1', new="self.starts = 1"),),
+        check="linearizable",
+        schedule="quorum-register/writer-forgets",
     ),
+    # Answers from before a restart count for a new operation.
     Mutant(
-        "quorum-register",
-        "round-reused-after-restart",
-        (
+        pattern="quorum-register",
+        name="round-reused-after-restart",
+        edits=(
             Edit(
                 "Replica.begin",
-                "number = self.starts * 1_000_000_000 + self.last_round",
-                "number = self.last_round",
+                old="number = self.starts * ROUNDS_PER_START + self.last_round",
+                new="number = self.last_round",
             ),
         ),
-        "linearizable",
-        "quorum-register/reply-from-before-restart",
+        check="linearizable",
+        schedule="quorum-register/reply-from-before-restart",
     ),
+    # A late update overwrites a newer value.
     Mutant(
-        "quorum-register",
-        "overwrites-newer",
-        (Edit("Replica.on_update", "if update.timestamp > self.copy(update.key)[0]:", "if True:"),),
-        "linearizable",
-        "quorum-register/old-update-late",
+        pattern="quorum-register",
+        name="overwrites-newer",
+        edits=(
+            Edit(
+                "Replica.on_update", old="if update.timestamp > self.local_copy(update.key).timestamp:", new="if True:"
+            ),
+        ),
+        check="linearizable",
+        schedule="quorum-register/old-update-late",
     ),
+    # A duplicated answer to a query counts twice.
     Mutant(
-        "quorum-register",
-        "counts-answers",
-        (
+        pattern="quorum-register",
+        name="counts-answers",
+        edits=(
             Edit(
                 "Replica.on_query_ok",
-                "round_.answers[answer.src] = (answer.timestamp, answer.value)",
-                'round_.answers[f"{answer.src} {len(round_.answers)}"] = (answer.timestamp, answer.value)',
+                old="round_.answers[answer.src] = Copy(answer.timestamp, answer.value)",
+                new='round_.answers[f"{answer.src} {len(round_.answers)}"] = Copy(answer.timestamp, answer.value)',
             ),
         ),
-        "linearizable",
-        "quorum-register/left-behind",
+        check="linearizable",
+        schedule="quorum-register/left-behind",
     ),
+    # A duplicated answer to an update counts twice.
     Mutant(
-        "quorum-register",
-        "counts-copies",
-        (
+        pattern="quorum-register",
+        name="counts-copies",
+        edits=(
             Edit(
                 "Replica.on_update_ok",
-                "round_.stored.add(stored.src)",
-                'round_.stored.add(f"{stored.src} {len(round_.stored)}")',
+                old="round_.stored_at.add(stored.src)",
+                new='round_.stored_at.add(f"{stored.src} {len(round_.stored_at)}")',
             ),
         ),
-        "linearizable",
-        "quorum-register/write-stays-local",
+        check="linearizable",
+        schedule="quorum-register/write-stays-local",
     ),
+    # Half of the replicas is a quorum.
     Mutant(
-        "quorum-register",
-        "half-quorum",
-        (
+        pattern="quorum-register",
+        name="half-quorum",
+        edits=(
             Edit(
                 "Replica.quorum",
-                "return configured or majority(self.options.n or len(self.nodes))",
-                "return configured or len(self.nodes) // 2",
+                old="return configured or majority(self.options.n or len(self.nodes))",
+                new="return configured or len(self.nodes) // 2",
             ),
         ),
-        "linearizable",
-        "quorum-register/left-behind",
+        check="linearizable",
+        schedule="quorum-register/left-behind",
     ),
+    # A write that timed out in the second phase is reported as failed.
     Mutant(
-        "quorum-register",
-        "surely-failed",
-        (Edit("Replica.repeat", "surely_not = round_.update is None", "surely_not = True"),),
-        "linearizable",
-        "quorum-register/write-stays-local",
+        pattern="quorum-register",
+        name="surely-failed",
+        edits=(Edit("Replica.retransmit", old="had_no_effect = round_.update is None", new="had_no_effect = True"),),
+        check="linearizable",
+        schedule="quorum-register/write-stays-local",
     ),
+    # A read skips the second phase if all copies agree, although they may not be on disk.
     Mutant(
-        "quorum-register",
-        "no-writeback-of-agreed",
-        (
+        pattern="quorum-register",
+        name="no-writeback-of-agreed",
+        edits=(
             Edit(
                 "Replica.begin_second_phase",
-                "timestamp, value = self.choose(round_)",
-                """
-                timestamp, value = self.choose(round_)
+                old="timestamp, value = self.choose_copy(round_)",
+                new="""
+                timestamp, value = self.choose_copy(round_)
                 if isinstance(round_.request, Read) and {seen for seen, _ in round_.answers.values()} == {timestamp}:
                     del self.rounds[number]
                     await self.answer(round_, value)
@@ -118,7 +136,7 @@ QUORUM_REGISTER = (
                 """,
             ),
         ),
-        "linearizable",
-        "quorum-register/shown-too-early",
+        check="linearizable",
+        schedule="quorum-register/shown-too-early",
     ),
 )

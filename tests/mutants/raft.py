@@ -1,100 +1,111 @@
-"""Hand-written mutants of `raft`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `raft`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 RAFT = (
+    # A voter does not compare logs.
     Mutant(
-        "raft",
-        "no-log-check",
-        (Edit("Voter.is_up_to_date", "return last_log >= self.last_log", "return True"),),
-        "leader-completeness",
-        "raft/lagging-node-campaigns",
+        pattern="raft",
+        name="no-log-check",
+        edits=(Edit("Voter.is_up_to_date", old="return last_log >= self.last_log", new="return True"),),
+        check="leader-completeness",
+        schedule="raft/lagging-node-campaigns",
     ),
+    # The longer log counts as newer, whatever its last term.
     Mutant(
-        "raft",
-        "length-check",
-        (
+        pattern="raft",
+        name="length-check",
+        edits=(
             Edit(
                 "Voter.is_up_to_date",
-                "return last_log >= self.last_log",
-                "return last_log[1] >= self.last_log[1]",
+                old="return last_log >= self.last_log",
+                new="return last_log[1] >= self.last_log[1]",
             ),
         ),
-        "leader-completeness",
-        "raft/longer-and-older",
+        check="leader-completeness",
+        schedule="raft/longer-and-older",
     ),
+    # A late AppendEntries deletes the entries that came after it.
     Mutant(
-        "raft",
-        "truncate-always",
-        (
+        pattern="raft",
+        name="truncate-always",
+        edits=(
             Edit(
                 "Replica.replace_conflicts",
-                "for index, entry in enumerate(entries, prev_log_index + 1):",
-                """
+                old="for index, entry in enumerate(entries, prev_log_index + 1):",
+                new="""
                 self.log = self.log[:prev_log_index]
                 for index, entry in enumerate(entries, prev_log_index + 1):
                 """,
             ),
         ),
-        "leader-completeness",
-        "raft/late-entries",
+        check="leader-completeness",
+        schedule="raft/late-entries",
     ),
+    # A follower does not compare the term of the previous entry.
     Mutant(
-        "raft",
-        "no-consistency-check",
-        (
+        pattern="raft",
+        name="no-consistency-check",
+        edits=(
             Edit(
                 "Replica.has_entry",
-                "return index <= len(self.log) and self.term_at(index) == term",
-                "return index <= len(self.log)",
+                old="return index <= len(self.log) and self.term_at(index) == term",
+                new="return index <= len(self.log)",
             ),
         ),
-        "log-matching",
-        "raft/old-term-suffix",
+        check="log-matching",
+        schedule="raft/old-term-suffix",
     ),
+    # A command that is submitted twice is applied twice.
     Mutant(
-        "raft",
-        "no-dedup",
-        (
+        pattern="raft",
+        name="no-dedup",
+        edits=(
             Edit(
-                "Replica.is_under_way",
-                "return any(entry.command == command for entry in self.log[self.commit_index :])",
-                "return False",
+                "Replica.is_pending",
+                old="return any(entry.command == command for entry in self.log[self.commit_index :])",
+                new="return False",
             ),
             Edit(
                 "Machine.apply",
-                'if command.f != "noop" and not self.is_done(command.client, command.number):',
-                'if command.f != "noop":',
+                old='if command.f != "noop" and not self.is_applied(command.client, command.number):',
+                new='if command.f != "noop":',
             ),
         ),
-        "linearizable",
-        "raft/submitted-twice",
+        check="linearizable",
+        schedule="raft/submitted-twice",
     ),
+    # A store answers reads from its own copy, without asking the leader.
     Mutant(
-        "raft",
-        "local-reads",
-        (
+        pattern="raft",
+        name="local-reads",
+        edits=(
             Edit(
                 "ReadIndexStore.on_read",
-                "await self.ask_leader(read, AskSlot(client=read.src, number=read.msg_id or 0))",
-                "await self.reply(read, ReadOk(value=self.machine.data.get(read.key)))",
+                old="await self.ask_leader(read, AskSlot(client=read.src, number=read.msg_id or 0))",
+                new="await self.reply(read, ReadOk(value=self.machine.data.get(read.key)))",
             ),
         ),
-        "linearizable",
-        "raft/leader-cut-off",
+        check="linearizable",
+        schedule="raft/leader-cut-off",
     ),
+    # A new leader serves reads before its no-op is committed.
     Mutant(
-        "raft",
-        "no-noop-read",
-        (
+        pattern="raft",
+        name="no-noop-read",
+        edits=(
             Edit(
                 "Replica.answer_reads",
-                "confirmed, index = self.leadership.rounds.confirmed, max(self.commit_index, self.first_index)",
-                "confirmed, index = self.leadership.rounds.confirmed, self.commit_index",
+                old="read_index = max(self.commit_index, self.noop_index)",
+                new="read_index = self.commit_index",
             ),
         ),
-        "linearizable",
-        "raft/read-at-once",
+        check="linearizable",
+        schedule="raft/read-at-once",
     ),
 )
 
@@ -102,14 +113,15 @@ RAFT_CONTROLS = (
     # A leader's `next_index` begins behind its own log, and every message has the entry after `prev_log`. So what is
     # beyond the last verified entry of a follower was truncated by the message that found where the two agree.
     Mutant(
-        "raft",
-        "commit-over",
-        (
+        pattern="raft",
+        name="commit-over",
+        edits=(
             Edit(
                 "Replica.on_append_entries",
-                "await self.commit(min(append.leader_commit, last_new_index))",
-                "await self.commit(min(append.leader_commit, len(self.log)))",
+                old="await self.commit(min(append.leader_commit, last_new_index))",
+                new="await self.commit(min(append.leader_commit, len(self.log)))",
             ),
         ),
     ),
 )
+"""Changes that look wrong and are harmless: no safety check may fail them."""

@@ -1,304 +1,337 @@
-"""Hand-written mutants of `raft-election`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `raft-election`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 RAFT_ELECTION = (
+    # A restart forgets the term and the vote.
     Mutant(
-        "raft-election",
-        "volatile-vote",
-        (
+        pattern="raft-election",
+        name="volatile-vote",
+        edits=(
             Edit(
                 "Voter.start",
-                'self.current_term, self.voted_for = self.store.get("vote", tuple[int, str], (0, ""))',
-                'self.current_term, self.voted_for = 0, ""',
+                old="self.current_term, self.voted_for = vote",
+                new='self.current_term, self.voted_for = 0, ""',
             ),
         ),
-        "one-vote-a-term",
-        "raft-election/vote-unsynced",
+        check="one-vote-a-term",
+        schedule="raft-election/vote-unsynced",
     ),
+    # A candidate counts its own vote before that is on disk.
     Mutant(
-        "raft-election",
-        "own-vote-early",
-        (
-            Edit(
-                "Voter.become_candidate",
-                'self.state, self.leader, self.votes, self.is_opposed = CANDIDATE, "", set(), False',
-                'self.state, self.leader, self.votes, self.is_opposed = CANDIDATE, "", {self.node_id}, False',
-            ),
-        ),
-        "election-safety",
-        "raft-election/own-vote-early",
+        pattern="raft-election",
+        name="own-vote-early",
+        edits=(Edit("Voter.become_candidate", old="self.votes = set()", new="self.votes = {self.node_id}"),),
+        check="election-safety",
+        schedule="raft-election/own-vote-early",
     ),
+    # A candidate can win with the votes of others, before its new term is on disk.
     Mutant(
-        "raft-election",
-        "leads-unsynced",
-        (
+        pattern="raft-election",
+        name="leads-unsynced",
+        edits=(
             Edit(
                 "Voter.count_vote",
-                "if self.node_id in self.votes and len(self.votes) >= self.quorum():",
-                "if len(self.votes) >= self.quorum():",
+                old="if self.node_id in self.votes and len(self.votes) >= self.quorum():",
+                new="if len(self.votes) >= self.quorum():",
             ),
         ),
-        "terms-grow",
-        "raft-election/leads-unsynced",
+        check="terms-grow",
+        schedule="raft-election/leads-unsynced",
     ),
+    # A candidate counts its own vote without recording it, so it can vote for a rival too.
     Mutant(
-        "raft-election",
-        "no-own-vote",
-        (Edit("Voter.become_candidate", "self.vote_for(self.node_id)", "self.reset_election_timer()"),),
-        "election-safety",
-        "raft-election/votes-again",
+        pattern="raft-election",
+        name="no-own-vote",
+        edits=(Edit("Voter.become_candidate", old="self.vote_for(self.node_id)", new="self.reset_election_timer()"),),
+        check="election-safety",
+        schedule="raft-election/votes-again",
     ),
+    # Votes from an earlier election count in this one.
     Mutant(
-        "raft-election",
-        "stale-votes",
-        (
+        pattern="raft-election",
+        name="stale-votes",
+        edits=(
             Edit(
                 "Voter.on_vote",
-                "await self.count_vote(vote.term, vote.src)",
-                "await self.count_vote(self.current_term, vote.src)",
+                old="await self.count_vote(vote.term, vote.src)",
+                new="await self.count_vote(self.current_term, vote.src)",
             ),
         ),
-        "election-safety",
-        "raft-election/stale-vote",
+        check="election-safety",
+        schedule="raft-election/stale-vote",
     ),
+    # A voter grants its vote to a candidate of an older term.
     Mutant(
-        "raft-election",
-        "votes-below",
-        (
+        pattern="raft-election",
+        name="votes-below",
+        edits=(
             Edit(
                 "Voter.on_request_vote",
-                "is_free = request.term == self.current_term and self.may_vote_for(request.src)",
-                "is_free = self.may_vote_for(request.src)",
+                old="is_free = request.term == self.current_term and self.may_vote_for(request.src)",
+                new="is_free = self.may_vote_for(request.src)",
             ),
         ),
-        "quorum-backed",
-        "raft-election/late-request",
+        check="quorum-backed",
+        schedule="raft-election/late-request",
     ),
+    # A vote is sent with the term that the voter has after the sync.
     Mutant(
-        "raft-election",
-        "vote-of-another-term",
-        (
+        pattern="raft-election",
+        name="vote-of-another-term",
+        edits=(
             Edit(
                 "Voter.on_request_vote",
-                "await self.reply(request, Vote(term=request.term, granted=True))",
-                "await self.reply(request, Vote(term=self.current_term, granted=True))",
+                old="await self.reply(request, Vote(term=request.term, granted=True))",
+                new="await self.reply(request, Vote(term=self.current_term, granted=True))",
             ),
         ),
-        "election-safety",
-        "raft-election/vote-while-syncing",
+        check="election-safety",
+        schedule="raft-election/vote-while-syncing",
     ),
+    # The majority is taken of the voters that were heard, not of all.
     Mutant(
-        "raft-election",
-        "counts-visible",
-        (
+        pattern="raft-election",
+        name="counts-visible",
+        edits=(
             Edit(
                 "Voter.quorum",
-                "return majority(len(self.voters))",
-                "return majority(len(self.heard | {self.node_id}))",
+                old="return majority(len(self.voters))",
+                new="return majority(len(self.active_followers | {self.node_id}))",
             ),
         ),
-        "quorum-backed",
-        "raft-election/leader-in-minority",
+        check="quorum-backed",
+        schedule="raft-election/leader-in-minority",
     ),
+    # A new term does not free the vote.
     Mutant(
-        "raft-election",
-        "vote-kept-over-terms",
-        (Edit("Voter.enter_term", 'self.current_term, self.voted_for = term, ""', "self.current_term = term"),),
-        "leader-in-the-end",
-        "raft-election/leader-crash",
+        pattern="raft-election",
+        name="vote-kept-over-terms",
+        edits=(
+            Edit(
+                "Voter.enter_term", old='self.current_term, self.voted_for = term, ""', new="self.current_term = term"
+            ),
+        ),
+        check="leader-in-the-end",
+        schedule="raft-election/leader-crash",
     ),
+    # A leader ignores newer terms.
     Mutant(
-        "raft-election",
-        "deaf-leader",
-        (
+        pattern="raft-election",
+        name="deaf-leader",
+        edits=(
             Edit(
                 "Voter.enter_term",
-                "if term > self.current_term:",
-                "if term > self.current_term and self.state != LEADER:",
+                old="if term > self.current_term:",
+                new="if term > self.current_term and self.state != LEADER:",
             ),
         ),
-        "leader-in-the-end",
-        "raft-election/old-leader-returns",
+        check="leader-in-the-end",
+        schedule="raft-election/old-leader-returns",
     ),
+    # A follower confirms the heartbeats of an old leader.
     Mutant(
-        "raft-election",
-        "acks-any-term",
-        (
+        pattern="raft-election",
+        name="acks-any-term",
+        edits=(
             Edit(
                 "Voter.on_heartbeat",
-                "await self.reply(heartbeat, HeartbeatAck(term=self.current_term, round=number))",
-                "await self.reply(heartbeat, HeartbeatAck(term=heartbeat.term, round=heartbeat.round))",
+                old="await self.reply(heartbeat, HeartbeatAck(term=self.current_term, round=number))",
+                new="await self.reply(heartbeat, HeartbeatAck(term=heartbeat.term, round=heartbeat.round))",
             ),
         ),
-        "one-effective-leader",
-        "raft-election/deposed-leader-asked",
+        check="one-effective-leader",
+        schedule="raft-election/deposed-leader-asked",
     ),
+    # A leader counts answers from an earlier term.
     Mutant(
-        "raft-election",
-        "stale-acks",
-        (
+        pattern="raft-election",
+        name="stale-acks",
+        edits=(
             Edit(
                 "Voter.on_heartbeat_ack",
-                "elif self.state == LEADER and ack.term == self.current_term:",
-                "elif self.state == LEADER:",
+                old="elif self.state == LEADER and ack.term == self.current_term:",
+                new="elif self.state == LEADER:",
             ),
         ),
-        "one-effective-leader",
-        "raft-election/acks-of-a-former-term",
+        check="one-effective-leader",
+        schedule="raft-election/acks-of-a-former-term",
     ),
+    # A follower answers a round of an old term under its newer term.
     Mutant(
-        "raft-election",
-        "round-of-another-term",
-        (
+        pattern="raft-election",
+        name="round-of-another-term",
+        edits=(
             Edit(
                 "Voter.on_heartbeat",
-                "number = heartbeat.round if heartbeat.term == self.current_term else 0",
-                "number = heartbeat.round",
+                old="number = heartbeat.round if heartbeat.term == self.current_term else 0",
+                new="number = heartbeat.round",
             ),
         ),
-        "one-effective-leader",
-        "raft-election/heartbeat-of-a-former-term",
+        check="one-effective-leader",
+        schedule="raft-election/heartbeat-of-a-former-term",
     ),
+    # A round that began before a client's question confirms the answer.
     Mutant(
-        "raft-election",
-        "confirmed-before",
-        (
+        pattern="raft-election",
+        name="confirmed-before",
+        edits=(
             Edit(
-                "Leadership.ask",
-                "if not self.rounds.ask(request):",
-                """
-                self.rounds.waiting.append((self.rounds.last, request))
+                "Leadership.answer_when_confirmed",
+                old="if not self.rounds.add_waiter(request):",
+                new="""
+                self.rounds.waiting.append((self.rounds.current, request))
                 if False:
                 """,
             ),
         ),
-        "one-effective-leader",
-        "raft-election/acks-late",
+        check="one-effective-leader",
+        schedule="raft-election/acks-late",
     ),
+    # One voter less than a majority confirms the leader.
     Mutant(
-        "raft-election",
-        "confirmed-by-one-less",
-        (
+        pattern="raft-election",
+        name="confirmed-by-one-less",
+        edits=(
             Edit(
                 "Leadership.is_majority",
-                "return len(backers) >= self.voter.quorum()",
-                "return len(backers) >= self.voter.quorum() - 1",
+                old="return len(backers) >= self.voter.quorum()",
+                new="return len(backers) >= self.voter.quorum() - 1",
             ),
         ),
-        "one-effective-leader",
-        "raft-election/leader-in-minority",
-        ("system.options.check_quorum=false",),
+        check="one-effective-leader",
+        schedule="raft-election/leader-in-minority",
+        overrides=("system.options.check_quorum=false",),
     ),
+    # A follower names the leader from memory, without asking it.
     Mutant(
-        "raft-election",
-        "follower-reads",
-        (
+        pattern="raft-election",
+        name="follower-reads",
+        edits=(
             Edit(
                 "Voter.on_who_leads",
-                "answer = await self.rpc(self.leader, WhoLeads(forwarded=True), "
-                "self.options.request_timeout, WhoLeadsOk)",
-                "answer = WhoLeadsOk(leader=self.leader, term=self.current_term)",
+                old=(
+                    "answer = await self.rpc(self.leader, WhoLeads(forwarded=True), "
+                    "self.options.request_timeout, WhoLeadsOk)"
+                ),
+                new="answer = WhoLeadsOk(leader=self.leader, term=self.current_term)",
             ),
         ),
-        "one-effective-leader",
-        "raft-election/follower-left-behind",
+        check="one-effective-leader",
+        schedule="raft-election/follower-left-behind",
     ),
+    # Heartbeats of an old leader postpone the election too.
     Mutant(
-        "raft-election",
-        "timer-any-rpc",
-        (
+        pattern="raft-election",
+        name="timer-any-rpc",
+        edits=(
             Edit(
                 "Voter.on_heartbeat",
-                "await self.adopt_term(heartbeat.term)",
-                """
+                old="await self.adopt_term(heartbeat.term)",
+                new="""
                 await self.adopt_term(heartbeat.term)
                 self.reset_election_timer()
                 """,
             ),
         ),
-        "availability",
-        "raft-election/deaf-leader-goes-on",
+        check="availability",
+        schedule="raft-election/deaf-leader-goes-on",
     ),
+    # Election timeouts are not random, so votes split again and again.
     Mutant(
-        "raft-election",
-        "same-timeout",
-        (
+        pattern="raft-election",
+        name="same-timeout",
+        edits=(
             Edit(
                 "Voter.reset_election_timer",
-                "timeout = self.random.uniform(self.options.election_timeout_min, self.options.election_timeout_max)",
-                "timeout = self.options.election_timeout_min",
+                old=(
+                    "timeout = self.random.uniform(self.options.election_timeout_min, "
+                    "self.options.election_timeout_max)"
+                ),
+                new="timeout = self.options.election_timeout_min",
             ),
         ),
-        "progress",
-        "raft-election/no-fault",
+        check="progress",
+        schedule="raft-election/no-fault",
     ),
+    # Asking for pre-votes already enters the next term.
     Mutant(
-        "raft-election",
-        "prevote-bumps",
-        (
+        pattern="raft-election",
+        name="prevote-bumps",
+        edits=(
             Edit(
                 "Voter.start_election",
-                'self.state, self.leader, self.votes = PRE_CANDIDATE, "", {self.node_id}',
-                """
-                self.state, self.leader, self.votes = PRE_CANDIDATE, "", {self.node_id}
+                old="self.votes = {self.node_id}",
+                new="""
+                self.votes = {self.node_id}
                 self.current_term, self.voted_for = self.current_term + 1, ""
                 self.store.put("vote", (self.current_term, ""))
                 """,
             ),
         ),
-        "elections",
-        "raft-election/rejoin-stable",
+        check="elections",
+        schedule="raft-election/rejoin-stable",
     ),
+    # A voter grants a pre-vote although it hears a leader.
     Mutant(
-        "raft-election",
-        "prevote-though-led",
-        (
+        pattern="raft-election",
+        name="prevote-though-led",
+        edits=(
             Edit(
                 "Voter.on_request_pre_vote",
-                "granted = request.term > self.current_term and not self.hears_leader() "
-                "and self.is_up_to_date(request.last_log)",
-                "granted = request.term > self.current_term and self.is_up_to_date(request.last_log)",
+                old=(
+                    "granted = request.term > self.current_term and not self.hears_leader() "
+                    "and self.is_up_to_date(request.last_log)"
+                ),
+                new="granted = request.term > self.current_term and self.is_up_to_date(request.last_log)",
             ),
         ),
-        "elections",
-        "raft-election/disruptor",
+        check="elections",
+        schedule="raft-election/disruptor",
     ),
+    # A voter does not compare logs.
     Mutant(
-        "raft-election",
-        "no-log-check",
-        (Edit("Voter.is_up_to_date", "return last_log >= self.last_log", "return True"),),
-        "leader-completeness",
-        "raft-election/lagging-node-campaigns",
+        pattern="raft-election",
+        name="no-log-check",
+        edits=(Edit("Voter.is_up_to_date", old="return last_log >= self.last_log", new="return True"),),
+        check="leader-completeness",
+        schedule="raft-election/lagging-node-campaigns",
     ),
+    # A candidate that is refused still postpones the voter's own election.
     Mutant(
-        "raft-election",
-        "refusal-resets-the-timer",
-        (
+        pattern="raft-election",
+        name="refusal-resets-the-timer",
+        edits=(
             Edit(
                 "Voter.on_request_vote",
-                "await self.adopt_term(request.term)",
-                """
+                old="await self.adopt_term(request.term)",
+                new="""
                 await self.adopt_term(request.term)
                 self.reset_election_timer()
                 """,
             ),
         ),
-        "availability",
-        "raft-election/lagging-node-campaigns",
+        check="availability",
+        schedule="raft-election/lagging-node-campaigns",
     ),
-    Mutant(  # With pre-vote and check-quorum, only an ack tells the leader that a node is in a newer term.
-        "raft-election",
-        "ignores-term-of-acks",
-        (Edit("Voter.on_heartbeat_ack", "await self.adopt_term(ack.term)", "pass"),),
-        "progress",
-        "raft-election/follower-a-term-ahead",
+    # With pre-vote and check-quorum, only an ack tells the leader that a node is in a newer term.
+    Mutant(
+        pattern="raft-election",
+        name="ignores-term-of-acks",
+        edits=(Edit("Voter.on_heartbeat_ack", old="await self.adopt_term(ack.term)", new="pass"),),
+        check="progress",
+        schedule="raft-election/follower-a-term-ahead",
     ),
-    Mutant(  # The next term has a new list of waiting clients, so these never get an answer.
-        "raft-election",
-        "keeps-waiting-clients",
-        (Edit("Voter.step_down", "self.spawn(self.leadership.refuse_all)", "pass"),),
-        "progress",
-        "raft-election/half-quorum",
+    # The next term has a new list of waiting clients, so these never get an answer.
+    Mutant(
+        pattern="raft-election",
+        name="keeps-waiting-clients",
+        edits=(Edit("Voter.step_down", old="self.spawn(self.leadership.refuse_all)", new="pass"),),
+        check="progress",
+        schedule="raft-election/half-quorum",
     ),
 )

@@ -1,73 +1,79 @@
-"""Hand-written mutants of `ring`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `ring`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 RING = (
+    # A member passes on lower candidates instead of replacing them.
     Mutant(
-        "ring",
-        "forwards-all",
-        (
+        pattern="ring",
+        name="forwards-all",
+        edits=(
             Edit(
-                "RingMember.compare",
-                "highest = max(token.candidate, self.node_id, key=rank)",
-                "highest = token.candidate",
+                "RingMember.process_token",
+                old="highest = max(token.candidate, self.node_id, key=rank)",
+                new="highest = token.candidate",
             ),
         ),
-        "messages-per-election",
-        "ring/no-fault",
+        check="messages-per-election",
+        schedule="ring/no-fault",
     ),
+    # A message is lost if the next member does not answer.
     Mutant(
-        "ring",
-        "fixed-successor",
-        (
-            Edit("RingMember.pass_on", "self.skipped.add(node)", "pass"),
-            Edit("RingMember.pass_on", "continue", "return"),
+        pattern="ring",
+        name="fixed-successor",
+        edits=(
+            Edit("RingMember.pass_on", old="self.skipped.add(node)", new="pass"),
+            Edit("RingMember.pass_on", old="continue", new="return"),
         ),
-        "availability",
-        "ring/member-crash",
+        check="availability",
+        schedule="ring/member-crash",
     ),
+    # An election that falls silent is not started again.
     Mutant(
-        "ring",
-        "no-retry",
-        (
-            Edit("RingMember.suspect", 'self.leader = ""', 'led, self.leader = self.leader, ""'),
+        pattern="ring",
+        name="no-retry",
+        edits=(
+            Edit("RingMember.handle_silence", old="self.leader = None", new="led, self.leader = self.leader, None"),
             Edit(
-                "RingMember.suspect",
-                "await self.start_election()",
-                """
+                "RingMember.handle_silence",
+                old="await self.start_election()",
+                new="""
                 if led or not self.round:
                     await self.start_election()
                 """,
             ),
         ),
-        "availability",
-        "ring/token-holder-crashes",
+        check="availability",
+        schedule="ring/token-holder-crashes",
     ),
+    # The token of a crashed candidate never stops.
     Mutant(
-        "ring",
-        "token-for-ever",
-        (
-            Edit(
-                "RingMember.compare",
-                "if highest not in self.forwarded:",
-                "if True:",
-            ),
+        pattern="ring",
+        name="token-for-ever",
+        edits=(Edit("RingMember.process_token", old="if highest not in self.forwarded_candidates:", new="if True:"),),
+        check="messages-per-election",
+        schedule="ring/candidate-dies",
+    ),
+    # Any number of members is a quorum.
+    Mutant(
+        pattern="ring",
+        name="minority-serves",
+        edits=(
+            Edit("RingMember.is_quorum", old="return len(members) >= majority(len(self.members))", new="return True"),
         ),
-        "messages-per-election",
-        "ring/candidate-dies",
+        check="minority-silent",
+        schedule="ring/leader-in-minority",
     ),
+    # A restart forgets the term.
     Mutant(
-        "ring",
-        "minority-serves",
-        (Edit("RingMember.is_enough", "return len(members) >= majority(len(self.members))", "return True"),),
-        "minority-silent",
-        "ring/leader-in-minority",
-    ),
-    Mutant(
-        "ring",
-        "term-in-memory",
-        (Edit("RingMember.start", 'self.term = self.store.get("term", int, 0)', "self.term = 0"),),
-        "terms-grow",
-        "ring/rejoins-deposed-leader",
+        pattern="ring",
+        name="term-in-memory",
+        edits=(Edit("RingMember.start", old='self.term = self.store.get("term", int, 0)', new="self.term = 0"),),
+        check="terms-grow",
+        schedule="ring/rejoins-deposed-leader",
     ),
 )

@@ -1,69 +1,91 @@
-"""Hand-written mutants of `saga`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `saga`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
-
-def _saga(
-    name: str, step: str, line: str, replacement: str, schedule: str, check: str = "eventual-atomicity"
-) -> Mutant:
-    return Mutant("saga", name, (Edit(step, line, replacement),), check, f"saga/{schedule}")
-
-
 SAGA = (
-    _saga(
-        "skips-first-compensation",
-        "Orchestrator.compensate_steps",
-        "for step in reversed(saga.steps[: saga.undo]):",
-        "for step in reversed(saga.steps[1 : saga.undo]):",
-        "refusals",
-    ),
-    _saga(
-        "compensates-once",
-        "Orchestrator.compensate_steps",
-        "while not await self.is_compensated(gid, step):",
-        "for _ in range(1 - await self.is_compensated(gid, step)):",
-        "late-and-double",
-    ),
-    _saga(
-        "timeout-counts-as-yes",
-        "Orchestrator.execute",
-        "await self.sleep(self.options.retry)",
-        "return None",
-        "late-and-double",
-    ),
-    _saga(
-        "compensation-unnoted",
-        "ResourceManager.on_compensate",
-        'if fence in ("", EXECUTED):',
-        'if fence == "":',
-        "refusals",
-        "single-effect",
-    ),
-    _saga(
-        "acknowledges-first",
-        "ResourceManager.on_execute",
-        "await self.carry_out(request)",
-        """
-        await self.reply(request, Done())
-        await self.carry_out(request)
-        """,
-        "refusals",
-    ),
+    # The first step is never compensated.
     Mutant(
-        "saga",
-        "non-atomic-step",
-        (
+        pattern="saga",
+        name="skips-first-compensation",
+        edits=(
             Edit(
-                "ResourceManager.carry_out",
-                "balance = await accounts.change(transaction, account, amount)",
-                """
-                async with self.database.transaction("half") as half:
-                    balance = await accounts.change(half, account, amount)
+                "Orchestrator.compensate_steps",
+                old="for step in reversed(saga.steps[: saga.undo]):",
+                new="for step in reversed(saga.steps[1 : saga.undo]):",
+            ),
+        ),
+        check="eventual-atomicity",
+        schedule="saga/refusals",
+    ),
+    # A compensation without an answer is not repeated.
+    Mutant(
+        pattern="saga",
+        name="compensates-once",
+        edits=(
+            Edit(
+                "Orchestrator.compensate_steps",
+                old="while not await self.try_to_compensate(gid, step):",
+                new="for _ in range(1 - await self.try_to_compensate(gid, step)):",
+            ),
+        ),
+        check="eventual-atomicity",
+        schedule="saga/late-and-double",
+    ),
+    # A step without an answer counts as executed.
+    Mutant(
+        pattern="saga",
+        name="timeout-counts-as-yes",
+        edits=(Edit("Orchestrator.execute", old="await self.sleep(self.options.retry)", new="return None"),),
+        check="eventual-atomicity",
+        schedule="saga/late-and-double",
+    ),
+    # A compensation leaves the fence as it is, so a duplicate undoes the step again.
+    Mutant(
+        pattern="saga",
+        name="compensation-unnoted",
+        edits=(
+            Edit("ResourceManager.on_compensate", old="if fence in (None, Fence.EXECUTED):", new="if fence is None:"),
+        ),
+        check="single-effect",
+        schedule="saga/refusals",
+    ),
+    # A participant confirms a step before it executes it.
+    Mutant(
+        pattern="saga",
+        name="acknowledges-first",
+        edits=(
+            Edit(
+                "ResourceManager.on_execute",
+                old="await self.carry_out(request)",
+                new="""
+                await self.reply(request, Done())
+                await self.carry_out(request)
                 """,
             ),
         ),
-        "local-conservation",
-        "saga/order",
-        ('disk.sync="5ms"',),
+        check="eventual-atomicity",
+        schedule="saga/refusals",
+    ),
+    # Each balance of a step changes in a transaction of its own.
+    Mutant(
+        pattern="saga",
+        name="non-atomic-step",
+        edits=(
+            Edit(
+                "ResourceManager.carry_out",
+                old="balance = await accounts.add_to_balance(transaction, account, amount)",
+                new="""
+                async with self.database.transaction("half") as half:
+                    balance = await accounts.add_to_balance(half, account, amount)
+                """,
+            ),
+        ),
+        check="local-conservation",
+        schedule="saga/order",
+        overrides=('disk.sync="5ms"',),
     ),
 )

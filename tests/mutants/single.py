@@ -1,46 +1,54 @@
-"""Hand-written mutants of `single`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `single`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 SINGLE = (
+    # A compare-and-set writes even if it reports a failure.
     Mutant(
-        "single",
-        "cas-without-compare",
-        (Edit("Server.on_cas", "if value == cas.from_:", "if True:"),),
-        "linearizable",
-        "single/cas-refused",
+        pattern="single",
+        name="cas-without-compare",
+        edits=(Edit("Server.on_cas", old="if value == cas.from_:", new="if True:"),),
+        check="linearizable",
+        schedule="single/cas-refused",
     ),
+    # Every node serves its own data.
     Mutant(
-        "single",
-        "copy-everywhere",
-        (Edit("Server.is_elsewhere", "return self.node_id != self.nodes[0]", "return False"),),
-        "linearizable",
-        "single/asked-elsewhere",
+        pattern="single",
+        name="copy-everywhere",
+        edits=(Edit("Server.must_forward", old="return self.node_id != self.nodes[0]", new="return False"),),
+        check="linearizable",
+        schedule="single/asked-elsewhere",
     ),
+    # A read returns what was written during its sync.
     Mutant(
-        "single",
-        "reads-after-sync",
-        (
+        pattern="single",
+        name="reads-after-sync",
+        edits=(
             Edit(
                 "Server.on_read",
-                'await self.store.sync("read")',
-                """
+                old='await self.store.sync("read")',
+                new="""
                 await self.store.sync("read")
                 value = self.store.get(f"key/{read.key}", Any, None)
                 """,
             ),
         ),
-        "linearizable",
-        "single/read-while-syncing",
+        check="linearizable",
+        schedule="single/read-while-syncing",
     ),
+    # A forwarded request that timed out is reported as failed.
     Mutant(
-        "single",
-        "surely-failed",
-        (
+        pattern="single",
+        name="surely-failed",
+        edits=(
             Edit(
                 "Server.forward",
-                "return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)",
-                """
+                old="return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)",
+                new="""
                 try:
                     return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)
                 except RpcError as error:
@@ -48,7 +56,7 @@ SINGLE = (
                 """,
             ),
         ),
-        "linearizable",
-        "single/write-cut-off",
+        check="linearizable",
+        schedule="single/write-cut-off",
     ),
 )

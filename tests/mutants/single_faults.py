@@ -1,7 +1,8 @@
 """Finds a single fault that exposes each broken variant and mutant of the transaction patterns.
 
-`python -m tests.mutants.single_faults` explores the experiments `PATTERN/explore*`, and writes the last table of
-tests/patterns/fault-matrix.md.
+This shows that `chaosctl explore`, which tries one crash, loss or delay at a time, is enough to find these bugs.
+`python -m tests.mutants.single_faults` explores the experiments `PATTERN/explore*` with each bug, and writes the last
+table of tests/patterns/fault-matrix.md. The search is slow, so test_single_faults.py only replays the rows.
 """
 
 from collections.abc import Iterator
@@ -12,114 +13,118 @@ from pathlib import Path
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
-from chaosctl.search.pool import Died, Pool
-from chaosctl.search.schedules import Attempt, Outcome, PlacedFault, faults_at, prepared, try_schedule
+from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.schedules import PlacedFault, ScheduleJob, ScheduleResult, faults_at, parse_once, try_schedule
 from tests.conftest import EXPERIMENTS
-from tests.mutants.hunt import Subject, subjects
+from tests.mutants.hunt import PlantedBug, planted_bugs
 
-PAGE = Path(__file__).parents[1] / "patterns" / "fault-matrix.md"
-HEADING = "| variant or mutant | experiment | fault | failed checks |\n|---|---|---|---|\n"
-PATTERNS = ("two-phase-commit", "message-transaction", "tcc", "outbox", "saga")
+MATRIX_PAGE = Path(__file__).parents[1] / "patterns" / "fault-matrix.md"
+TABLE_HEADING = "| variant or mutant | experiment | fault | failed checks |\n|---|---|---|---|\n"
+TRANSACTION_PATTERNS = ("two-phase-commit", "message-transaction", "tcc", "outbox", "saga")
 NO_FAULT = "no fault at all"
+
+MAX_OCCURRENCES = 3
+"""A fault is tried at the first, second and third time that a message is sent or a point is reached."""
 
 
 @dataclass(frozen=True)
 class Counterexample:
-    """A counterexample: the experiment, the fault (None if it needs none), and the failed checks."""
+    """A run in which a bug fails the checks `violated`. `fault` is None if the bug shows without one."""
 
     experiment: str
     fault: PlacedFault | None
     violated: tuple[str, ...]
 
 
-def explored_files(pattern: str) -> list[str]:
+def explore_experiments(pattern: str) -> list[str]:
     """Return the names of the experiments of a pattern that are made for explore."""
-    found = [name for name in EXPERIMENTS if name.startswith(f"{pattern}/explore")]
-    return sorted(found, key=lambda name: (len(name), name))
+    names = [name for name in EXPERIMENTS if name.startswith(f"{pattern}/explore")]
+    return sorted(names, key=lambda name: (len(name), name))
 
 
-def name_of(subject: Subject) -> str:
-    """Return a subject's name as the table has it."""
-    return f"{subject.pattern}.{subject.name}"
+def transaction_bugs() -> list[PlantedBug]:
+    """Return every broken variant and mutant of the transaction patterns, in the order of the table."""
+    bugs = [bug for bug in planted_bugs() if bug.pattern in TRANSACTION_PATTERNS]
+    return sorted(bugs, key=lambda bug: TRANSACTION_PATTERNS.index(bug.pattern))
 
 
-def transactions() -> list[Subject]:
-    """Return every broken variant and mutant of the transaction patterns."""
-    return sorted(
-        (each for each in subjects() if each.pattern in PATTERNS), key=lambda each: PATTERNS.index(each.pattern)
-    )
-
-
-def find_single_fault(subject: Subject) -> Counterexample | None:
+def find_single_fault(bug: PlantedBug) -> Counterexample | None:
     """Return the first single fault that fails the expected checks, or else the first that fails any."""
-    other: Counterexample | None = None
-    with installed(subject):
-        for experiment in explored_files(subject.pattern):
-            for fault, outcome in _attempts(text_for(experiment, subject)):
-                found = Counterexample(experiment, fault, outcome.violated)
-                if set(subject.checks) <= set(outcome.violated):
-                    return found
-                other = other or (found if outcome.violated else None)
-    return other
+    fallback = None
+    with _installed(bug):
+        for experiment in explore_experiments(bug.pattern):
+            for fault, outcome in _try_each_fault(_text_with_bug(experiment, bug)):
+                counterexample = Counterexample(experiment, fault, outcome.violated)
+                if set(bug.checks) <= set(outcome.violated):
+                    return counterexample
+                if outcome.violated and fallback is None:
+                    fallback = counterexample
+    return fallback
 
 
-def attempt(experiment: str, fault: PlacedFault | None, subject: Subject) -> Outcome:
-    """Run a subject with one fault, or with none."""
-    with installed(subject):
-        text = text_for(experiment, subject)
-        return try_schedule(Attempt(text, seed_of(text), (fault,) if fault else ()))
+def run_with_fault(experiment: str, fault: PlacedFault | None, bug: PlantedBug) -> ScheduleResult:
+    """Run a bug with one fault, or with none."""
+    with _installed(bug):
+        text = _text_with_bug(experiment, bug)
+        return try_schedule(ScheduleJob(text, _seed_of(text), (fault,) if fault else ()))
 
 
 @contextmanager
-def installed(subject: Subject) -> Iterator[None]:
-    """Install a subject and forget prepared experiments before and after: their texts mean another pattern then."""
-    prepared.cache_clear()
+def _installed(bug: PlantedBug) -> Iterator[None]:
+    """Install a bug. Clear the cache of parsed experiments before and after, because it holds their patterns."""
+    parse_once.cache_clear()
     try:
-        with subject.installed():
+        with bug.installed():
             yield
     finally:
-        prepared.cache_clear()
+        parse_once.cache_clear()
 
 
-def text_for(experiment: str, subject: Subject) -> str:
-    """Return an experiment's text for a subject: a variant is named in it, a mutant is installed."""
-    overrides = [] if subject.mutant else [f'system.broken="{subject.name}"']
-    overrides.append('grace="2s"')  # Enough for every check: a search does not extend a run that has already failed.
+def _text_with_bug(experiment: str, bug: PlantedBug) -> str:
+    """Return an experiment as TOML that selects the bug, if this is a broken variant."""
+    # The grace period is enough for every check: a search does not extend a run that has already failed.
+    overrides = [*bug.overrides, 'grace="2s"']
     return dump(load_file(EXPERIMENTS[experiment], catalogue(), overrides))
 
 
-def seed_of(text: str) -> int:
+def _seed_of(text: str) -> int:
     """Return the seed that `explore` uses for this experiment."""
-    return prepared(text)[0].seed or 0
+    experiment, _, _ = parse_once(text)
+    return experiment.seed or 0
 
 
-def _attempts(text: str) -> Iterator[tuple[PlacedFault | None, Outcome]]:
-    """Yield no fault at all, then (where that passes) each single fault in the order of explore, with its outcome."""
-    seed = seed_of(text)
-    bare = try_schedule(Attempt(text, seed, (), occurrences=3))
-    yield None, bare
-    for _, place in bare.places if bare.verdict == "pass" else ():
-        for fault in faults_at(place):
-            yield fault, try_schedule(Attempt(text, seed, (fault,)))
+def _try_each_fault(text: str) -> Iterator[tuple[PlacedFault | None, ScheduleResult]]:
+    """Yield the run without a fault and, if that passes, a run with each single fault in the order of `explore`."""
+    seed = _seed_of(text)
+    undisturbed = try_schedule(ScheduleJob(text, seed, (), occurrences=MAX_OCCURRENCES))
+    yield None, undisturbed
+    if undisturbed.verdict != "pass":
+        return
+    for _, site in undisturbed.reached:
+        for fault in faults_at(site):
+            yield fault, try_schedule(ScheduleJob(text, seed, (fault,)))
 
 
-def _row(subject: Subject, found: Counterexample | None) -> str:
-    assert found is not None, f"no single fault exposes {name_of(subject)}"
-    case = f"`{found.fault.what} {found.fault.place}`" if found.fault else NO_FAULT
-    what = subject.checks if set(subject.checks) <= set(found.violated) else found.violated[:1]
-    return f"| `{name_of(subject)}` | `{found.experiment}` | {case} | {', '.join(what)} |\n"
+def _table_row(bug: PlantedBug, counterexample: Counterexample) -> str:
+    fault = counterexample.fault
+    fault_cell = f"`{fault.action} {fault.site}`" if fault else NO_FAULT
+    has_expected_checks = set(bug.checks) <= set(counterexample.violated)
+    checks = bug.checks if has_expected_checks else counterexample.violated[:1]
+    return f"| `{bug}` | `{counterexample.experiment}` | {fault_cell} | {', '.join(checks)} |\n"
 
 
 def main() -> None:
-    """Try all, and write the table."""
-    wanted = transactions()
-    found: dict[str, Counterexample | None] = {}
-    for subject, single in Pool(find_single_fault, workers=2).run(wanted):
-        assert not isinstance(single, Died), f"{name_of(subject)}: {single.how}"
-        found[name_of(subject)] = single
-    text = PAGE.read_text(encoding="utf-8")
-    before = text[: text.index(HEADING)] + HEADING
-    PAGE.write_text(before + "".join(_row(each, found[name_of(each)]) for each in wanted), encoding="utf-8")
+    """Search a fault for every bug, and replace the table."""
+    bugs = transaction_bugs()
+    rows: dict[PlantedBug, str] = {}
+    for bug, counterexample in Pool(find_single_fault, workers=2).run(bugs):
+        assert not isinstance(counterexample, JobFailure), f"{bug}: {counterexample.reason}"
+        assert counterexample is not None, f"no single fault exposes {bug}"
+        rows[bug] = _table_row(bug, counterexample)
+
+    page = MATRIX_PAGE.read_text(encoding="utf-8")
+    text_above = page[: page.index(TABLE_HEADING)]
+    MATRIX_PAGE.write_text(text_above + TABLE_HEADING + "".join(rows[bug] for bug in bugs), encoding="utf-8")
 
 
 if __name__ == "__main__":

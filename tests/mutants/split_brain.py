@@ -1,27 +1,34 @@
-"""Hand-written mutants of `split-brain`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `split-brain`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 SPLIT_BRAIN = (
+    # A takeover that fails also clears the mark of a newer one that is still running.
     Mutant(
-        "split-brain",
-        "takes-over-twice",
-        (
+        pattern="split-brain",
+        name="takes-over-twice",
+        edits=(
             Edit(
                 "Account.take_over",
-                "self.taking_over = 0 if is_due else self.taking_over",
-                "self.taking_over = self.taking_over if is_due and self.is_enough(set(self.reported)) else 0",
+                old="if not is_superseded:",
+                new="if is_superseded or not self.is_quorum(set(self.reports)):",
             ),
         ),
-        "acknowledged-kept",
-        "split-brain/bridge-refuses",
-        ("system.options.gather='100ms'", "workload.rate=120"),  # Two takeovers must overlap.
+        check="acknowledged-kept",
+        schedule="split-brain/bridge-refuses",
+        # Two takeovers must overlap.
+        overrides=("system.options.gather='100ms'", "workload.rate=120"),
     ),
+    # Any copy is a quorum, also with the majority rule.
     Mutant(
-        "split-brain",
-        "minority-serves",
-        (Edit("Account.is_enough", 'if self.options.rule == "none":', "if True:"),),
-        "acknowledged-kept",
-        "split-brain/bridge-refuses",
+        pattern="split-brain",
+        name="minority-serves",
+        edits=(Edit("Account.is_quorum", old='if self.options.rule == "none":', new="if True:"),),
+        check="acknowledged-kept",
+        schedule="split-brain/bridge-refuses",
     ),
 )

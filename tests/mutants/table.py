@@ -1,14 +1,18 @@
-"""All hand-written mutants. Add one only if no broken variant and no operator of operators.py has its bug."""
+"""All hand-written mutants, collected from one module per pattern. mutant.py explains what a mutant is.
+
+Add one only if neither a broken variant nor a generated mutant (operators.py) has its bug already.
+"""
 
 from tests.mutants.bully import BULLY
 from tests.mutants.eventual import EVENTUAL
 from tests.mutants.failure_detector import FAILURE_DETECTOR
 from tests.mutants.leader_workers import LEADER_WORKERS
 from tests.mutants.lease import LEASE
-from tests.mutants.messages_and_tries import MESSAGE_TRANSACTION, OUTBOX, TCC
+from tests.mutants.message_transaction import MESSAGE_TRANSACTION
 from tests.mutants.multi_paxos import MULTI_PAXOS
 from tests.mutants.mutant import Mutant
 from tests.mutants.orders import ORDERS
+from tests.mutants.outbox import OUTBOX
 from tests.mutants.paxos import PAXOS, PAXOS_CONTROLS
 from tests.mutants.primary_backup import PRIMARY_BACKUP
 from tests.mutants.quorum_register import QUORUM_REGISTER
@@ -18,6 +22,7 @@ from tests.mutants.ring import RING
 from tests.mutants.saga import SAGA
 from tests.mutants.single import SINGLE
 from tests.mutants.split_brain import SPLIT_BRAIN
+from tests.mutants.tcc import TCC
 from tests.mutants.two_phase_commit import TWO_PHASE_COMMIT
 from tests.mutants.txn_store import TXN_STORE
 

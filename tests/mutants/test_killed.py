@@ -1,14 +1,17 @@
-"""Every mutant fails its check under its schedule. tests/controls runs the correct pattern under the same ones."""
+"""Every hand-written mutant is killed: it fails its check under the experiment that is aimed at it.
+
+tests/controls runs the correct patterns under the same experiments, which shows that the bug causes the failure.
+"""
 
 from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
 
-from chaosctl.search.trial import run_trial
+from chaosctl.search.seed_job import run_seed
 from tests.conftest import every_third
-from tests.mutants.hunt import Hunt, SearchLimit, hunt, subjects
-from tests.mutants.mutant import failures, installed, schedule_text, sources
+from tests.mutants.hunt import HuntJob, SearchLimit, hunt, planted_bugs
+from tests.mutants.mutant import edited_sources, failure_names, installed, schedule_text
 from tests.mutants.table import CONTROLS, MUTANTS
 
 
@@ -17,21 +20,26 @@ from tests.mutants.table import CONTROLS, MUTANTS
 def test_mutant_fails_its_check(mutant, simulate):
     with installed(mutant):
         run = simulate(mutant.text, overrides=list(mutant.overrides))
-    assert mutant.check in failures(run.finished.verdict), run.why
+    assert mutant.check in failure_names(run.finished.verdict), run.why
 
 
 def test_every_edit_applies():
     for mutant in (*MUTANTS, *CONTROLS):
-        assert sources(mutant)
+        assert edited_sources(mutant)
 
 
 def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
-    (subject,) = (each for each in subjects() if str(each.mutant) == "two-phase-commit.non-atomic-audit")
-    subject = replace(subject, mutant=replace(subject.mutant, overrides=("seed=6", "duration='100ms'")))
-    trials = Mock(wraps=run_trial)
-    monkeypatch.setattr("tests.mutants.hunt.run_trial", trials)
-    hunt(Hunt(subject, SearchLimit(seeds=0, seconds=0.0)))
-    assert trials.call_args_list[0].args[0].seed == 6
+    (bug,) = (bug for bug in planted_bugs() if str(bug) == "two-phase-commit.non-atomic-audit")
+    seed = 6
+    short_mutant = replace(bug.mutant, overrides=(f"seed={seed}", "duration='100ms'"))
+    run_seed_spy = Mock(wraps=run_seed)
+    monkeypatch.setattr("tests.mutants.hunt.run_seed", run_seed_spy)
+    no_blind_search = SearchLimit(seeds=0, seconds=0.0)
+
+    hunt(HuntJob(replace(bug, mutant=short_mutant), no_blind_search))
+
+    (first_job,) = run_seed_spy.call_args_list[0].args
+    assert first_job.seed == seed
 
 
 @pytest.mark.conformance
@@ -40,9 +48,12 @@ def test_control_passes_the_schedules_of_mutants(control, simulate):
     schedules = sorted({mutant.schedule for mutant in MUTANTS if mutant.pattern == control.pattern})
     with installed(control):
         runs = {schedule: simulate(schedule_text(schedule)) for schedule in schedules}
-    failed = {schedule: failures(run.finished.verdict) for schedule, run in runs.items()}
-    assert not {schedule: safety for schedule, names in failed.items() if (safety := names - {"progress"})}
+
+    for schedule, run in runs.items():
+        # A harmless change may still be slower, so only safety counts.
+        assert failure_names(run.finished.verdict) <= {"progress"}, schedule
 
 
 def test_mutant_names_are_unique():
-    assert len({str(mutant) for mutant in (*MUTANTS, *CONTROLS)}) == len(MUTANTS) + len(CONTROLS)
+    names = [str(mutant) for mutant in (*MUTANTS, *CONTROLS)]
+    assert len(set(names)) == len(names)

@@ -6,15 +6,14 @@ import pytest
 
 from chaosctl.catalogue import load_pattern
 from chaosctl.patterns.paxos import Acceptor
-from tests.mutants.mutant import Edit, Mutant, StaleEdit, installed, mutated
+from tests.mutants.mutant import Edit, Mutant, StaleEdit, build_mutant, installed
 
-LOOSE = Mutant(
-    "paxos", "loose", (Edit("Acceptor.may_accept", "return ballot >= self.promised", "return True  # Loose."),)
-)
+ACCEPT_ANY_BALLOT = Edit("Acceptor.may_accept", old="return ballot >= self.promised", new="return True")
+MUTANT = Mutant("paxos", "accepts-any-ballot", edits=(ACCEPT_ANY_BALLOT,))
 
 
 def test_installed_mutant_replaces_its_pattern():
-    with installed(LOOSE):
+    with installed(MUTANT):
         roles = load_pattern("paxos").roles
         assert roles["acceptor"] is not Acceptor
         assert roles["acceptor"].__name__ == "Acceptor"
@@ -22,7 +21,7 @@ def test_installed_mutant_replaces_its_pattern():
 
 
 def test_pattern_is_restored_after_an_exception():
-    with pytest.raises(ZeroDivisionError), installed(LOOSE):
+    with pytest.raises(ZeroDivisionError), installed(MUTANT):
         raise ZeroDivisionError
     assert load_pattern("paxos").roles["acceptor"] is Acceptor
 
@@ -30,19 +29,18 @@ def test_pattern_is_restored_after_an_exception():
 @pytest.mark.parametrize(
     "edit",
     [
-        Edit("Acceptor.may_accept", "return ballot > self.promised", "return True"),
-        Edit("Acceptor.may_refuse", "return ballot >= self.promised", "return True"),
-        Edit("Nobody.may_accept", "return ballot >= self.promised", "return True"),
-        Edit("Acceptor.refuse", "return ballot >= self.promised", "return True"),
+        pytest.param(replace(ACCEPT_ANY_BALLOT, old="return ballot > self.promised"), id="another line"),
+        pytest.param(replace(ACCEPT_ANY_BALLOT, method="Acceptor.may_refuse"), id="no such method"),
+        pytest.param(replace(ACCEPT_ANY_BALLOT, method="Nobody.may_accept"), id="no such class"),
+        pytest.param(replace(ACCEPT_ANY_BALLOT, method="Acceptor.refuse"), id="in another method"),
     ],
-    ids=["another line", "no such method", "no such class", "in another method"],
 )
 def test_mutant_whose_line_is_gone_is_an_error(edit):
-    with pytest.raises(StaleEdit, match=edit.step):
-        mutated(replace(LOOSE, edits=(edit,)))
+    with pytest.raises(StaleEdit, match=edit.method):
+        build_mutant(replace(MUTANT, edits=(edit,)))
 
 
 def test_ambiguous_line_is_an_error():
-    edit = Edit("Voter.on_who_leads", "await self.refuse(request)", "pass")
+    edit = Edit("Voter.on_who_leads", old="await self.refuse(request)", new="pass")
     with pytest.raises(StaleEdit, match="2 times"):
-        mutated(Mutant("raft-election", "silent", (edit,)))
+        build_mutant(Mutant("raft-election", "silent", (edit,)))

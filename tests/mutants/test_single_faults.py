@@ -1,52 +1,80 @@
-"""Each variant and mutant in fault-matrix.md fails under the single fault that its row names."""
+"""Each broken variant and mutant in tests/patterns/fault-matrix.md fails under the single fault that its row names.
 
-import re
+single_faults.py writes these rows. If a pattern has changed so that one no longer holds, run that module again.
+"""
+
+from dataclasses import dataclass
 from functools import cache
 
 import pytest
 
-from chaosctl.search.schedules import PlacedFault, prepared
+from chaosctl.search.schedules import PlacedFault, parse_once
 from tests.conftest import every_third, text_of
 from tests.mutants.single_faults import (
-    HEADING,
+    MATRIX_PAGE,
     NO_FAULT,
-    PAGE,
-    PATTERNS,
-    attempt,
-    explored_files,
-    name_of,
-    transactions,
+    TABLE_HEADING,
+    TRANSACTION_PATTERNS,
+    explore_experiments,
+    run_with_fault,
+    transaction_bugs,
 )
 from tests.patterns.test_fault_matrix import place_of
 
-ROW = re.compile(r"\| `([\w.-]+)` \| `([\w/-]+)` \| (?:`([\w-]+) ([^`]+)`|([^|`]+)) \| ([\w, -]+) \|")
-ROWS = [match.groups() for match in ROW.finditer(PAGE.read_text(encoding="utf-8").partition(HEADING)[2])]
+MIN_ROWS = 30
+"""With fewer, the tests here would say too little."""
 FIRST_OPERATION_S = 0.01
 """When the explore experiments send their first operation."""
 
 
+@dataclass(frozen=True)
+class Row:
+    """The cells of a row, such as `tcc.tells-once | tcc/explore | drop confirm n1->n2#1 | nothing-in-doubt`."""
+
+    bug: str
+    experiment: str
+    fault: str
+    checks: str
+
+
+def read_rows() -> list[Row]:
+    _, _, table = MATRIX_PAGE.read_text(encoding="utf-8").partition(TABLE_HEADING)
+    lines = [line for line in table.splitlines() if line.startswith("|")]
+    return [Row(*(cell.strip(" `") for cell in line.strip("|").split("|"))) for line in lines]
+
+
+def parse_fault(cell: str) -> PlacedFault | None:
+    if cell == NO_FAULT:
+        return None
+    action, _, site = cell.partition(" ")
+    return PlacedFault(place_of(site), action)
+
+
 @cache
-def by_name():
-    """Return every subject, made when the first test needs them: each worker collects this module."""
-    return {name_of(each): each for each in transactions()}
+def bugs_by_name():
+    """Return the bugs. This reads every experiment, so it is not done on import."""
+    return {str(bug): bug for bug in transaction_bugs()}
+
+
+ROWS = read_rows()
+EXPLORE_EXPERIMENTS = [name for pattern in TRANSACTION_PATTERNS for name in explore_experiments(pattern)]
 
 
 def test_every_variant_and_mutant_of_the_transactions_has_a_row():
-    assert sorted(row[0] for row in ROWS) == sorted(by_name())
-    assert len(ROWS) >= 30
+    assert sorted(row.bug for row in ROWS) == sorted(bugs_by_name())
+    assert len(ROWS) >= MIN_ROWS
 
 
-@pytest.mark.parametrize("experiment", [each for pattern in PATTERNS for each in explored_files(pattern)])
+@pytest.mark.parametrize("experiment", EXPLORE_EXPERIMENTS)
 def test_delayed_messages_arrive_before_the_run_ends(experiment):
-    loaded, _, timing = prepared(text_of(experiment))
+    loaded, _, timing = parse_once(text_of(experiment))
     assert timing.late < loaded.duration - FIRST_OPERATION_S
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("name", "experiment", "what", "place", "words", "checks"), every_third(ROWS))
-def test_listed_fault_fails_the_listed_checks(name, experiment, what, place, words, checks):
-    fault = PlacedFault(place_of(place), what) if what else None
-    outcome = attempt(experiment, fault, by_name()[name])
-    assert set(checks.split(", ")) <= set(outcome.violated), outcome.why
+@pytest.mark.parametrize("row", every_third(ROWS), ids=lambda row: row.bug)
+def test_listed_fault_fails_the_listed_checks(row):
+    outcome = run_with_fault(row.experiment, parse_fault(row.fault), bugs_by_name()[row.bug])
+
+    assert set(row.checks.split(", ")) <= set(outcome.violated), outcome.why
     assert not outcome.missed
-    assert fault is not None or words == NO_FAULT

@@ -1,223 +1,248 @@
-"""Hand-written mutants of `two-phase-commit`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `two-phase-commit`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
 TWO_PHASE_COMMIT = (
+    # The client hears of the commit before the record is on disk.
     Mutant(
-        "two-phase-commit",
-        "acks-before-decision",
-        (
+        pattern="two-phase-commit",
+        name="acks-before-decision",
+        edits=(
             Edit(
                 "TransactionManager.commit",
-                "transaction.state = DECIDING",
-                """
-                transaction.state = DECIDING
+                old="transaction.state = State.DECIDING",
+                new="""
+                transaction.state = State.DECIDING
                 if transaction.request is not None:
-                    await self.reply(transaction.request, accounts.done(transaction.request))
+                    await self.reply(transaction.request, accounts.success_reply(transaction.request))
                 """,
             ),
         ),
-        "ack-truth",
-        "two-phase-commit/before-the-decision",
+        check="ack-truth",
+        schedule="two-phase-commit/before-the-decision",
     ),
+    # A participant that asks before the decision is told to abort.
     Mutant(
-        "two-phase-commit",
-        "aborts-while-deciding",
-        (
+        pattern="two-phase-commit",
+        name="aborts-while-deciding",
+        edits=(
             Edit(
                 "TransactionManager.on_inquire",
-                "await self.reply(inquire, Decision(outcome=COMMIT if transaction.state == COMMITTED else WAIT))",
-                "await self.reply(inquire, Decision(outcome=COMMIT if transaction.state == COMMITTED else ABORT))",
+                old="outcome = Outcome.COMMIT if transaction.state == State.COMMITTED else Outcome.WAIT",
+                new="outcome = Outcome.COMMIT if transaction.state == State.COMMITTED else Outcome.ABORT",
             ),
         ),
-        "ack-truth",
-        "two-phase-commit/slow-decision",
+        check="ack-truth",
+        schedule="two-phase-commit/slow-decision",
     ),
+    # The commit record is deleted after the first confirmation.
     Mutant(
-        "two-phase-commit",
-        "forgets-early",
-        (
+        pattern="two-phase-commit",
+        name="forgets-early",
+        edits=(
             Edit(
                 "TransactionManager.on_committed",
-                "transaction.missing.discard(committed.src)",
-                "transaction.missing.clear()",
+                old="transaction.missing.discard(committed.src)",
+                new="transaction.missing.clear()",
             ),
         ),
-        "atomic-commit",
-        "two-phase-commit/one-not-told",
+        check="atomic-commit",
+        schedule="two-phase-commit/one-not-told",
     ),
+    # A duplicated vote counts twice.
     Mutant(
-        "two-phase-commit",
-        "vote-counter",
-        (Edit("TransactionManager.on_vote", "transaction.missing.discard(vote.src)", "transaction.missing.pop()"),),
-        "atomic-commit",
-        "two-phase-commit/yes-doubled",
+        pattern="two-phase-commit",
+        name="vote-counter",
+        edits=(
+            Edit(
+                "TransactionManager.on_vote",
+                old="transaction.missing.discard(vote.src)",
+                new="transaction.missing.pop()",
+            ),
+        ),
+        check="atomic-commit",
+        schedule="two-phase-commit/yes-doubled",
     ),
+    # A restart uses the same transaction IDs again.
     Mutant(
-        "two-phase-commit",
-        "gid-again",
-        (
+        pattern="two-phase-commit",
+        name="gid-again",
+        edits=(
             Edit(
                 "TransactionManager.start",
-                'self.starts: int = self.store.get("starts", int, 0) + 1',
-                "self.starts: int = 1",
+                old='self.starts: int = self.store.get("starts", int, 0) + 1',
+                new="self.starts: int = 1",
             ),
         ),
-        "ack-truth",
-        "two-phase-commit/manager-back",
+        check="ack-truth",
+        schedule="two-phase-commit/manager-back",
     ),
+    # A participant votes yes before it is prepared.
     Mutant(
-        "two-phase-commit",
-        "votes-first",
-        (
+        pattern="two-phase-commit",
+        name="votes-first",
+        edits=(
+            Edit(
+                "ResourceManager.on_prepare", old="await self.prepare(prepare)", new="self.spawn(self.prepare, prepare)"
+            ),
+        ),
+        check="atomic-commit",
+        schedule="two-phase-commit/vote-crash",
+    ),
+    # A late copy of a Prepare runs again after the commit.
+    Mutant(
+        pattern="two-phase-commit",
+        name="prepares-again",
+        edits=(
             Edit(
                 "ResourceManager.on_prepare",
-                "await self.prepare(prepare)",
-                "self.spawn(partial(self.prepare, prepare))",
+                old="is_known = prepare.gid in self.database.prepared() or await self.is_in_ledger(prepare.gid)",
+                new="is_known = prepare.gid in self.database.prepared()",
             ),
         ),
-        "atomic-commit",
-        "two-phase-commit/vote-crash",
+        check="atomic-commit",
+        schedule="two-phase-commit/prepare-again-late",
     ),
+    # A participant reads a balance without locking it.
     Mutant(
-        "two-phase-commit",
-        "prepares-again",
-        (
-            Edit(
-                "ResourceManager.on_prepare",
-                "is_known = prepare.gid in self.database.prepared() or await self.is_in_ledger(prepare.gid)",
-                "is_known = prepare.gid in self.database.prepared()",
-            ),
-        ),
-        "atomic-commit",
-        "two-phase-commit/prepare-again-late",
-    ),
-    Mutant(
-        "two-phase-commit",
-        "reads-unlocked",
-        (
+        pattern="two-phase-commit",
+        name="reads-unlocked",
+        edits=(
             Edit(
                 "ResourceManager.prepare",
-                "await accounts.change(transaction, account, change)",
-                """
+                old="await accounts.add_to_balance(transaction, account, change)",
+                new="""
                 row = f"account/{account}"
                 await transaction.put(row, (await transaction.scan(row, int))[row] + change)
                 """,
             ),
         ),
-        "conservation",
-        "two-phase-commit/prepare-doubled",
+        check="conservation",
+        schedule="two-phase-commit/prepare-doubled",
     ),
+    # A participant does not check that the balance covers a withdrawal.
     Mutant(
-        "two-phase-commit",
-        "overdraws",
-        (
+        pattern="two-phase-commit",
+        name="overdraws",
+        edits=(
             Edit(
                 "ResourceManager.prepare",
-                "await accounts.change(transaction, account, change)",
-                """
+                old="await accounts.add_to_balance(transaction, account, change)",
+                new="""
                 row = f"account/{account}"
                 await transaction.put(row, await transaction.get(row, int, 0) + change)
                 """,
             ),
         ),
-        "no-overdraft",
-        "two-phase-commit/insufficient-balance",
+        check="no-overdraft",
+        schedule="two-phase-commit/insufficient-balance",
     ),
+    # A participant in doubt aborts on its own.
     Mutant(
-        "two-phase-commit",
-        "heur-abort",
-        (
+        pattern="two-phase-commit",
+        name="heur-abort",
+        edits=(
             Edit(
                 "ResourceManager.resolve",
-                "self.emit(Asked(gid=gid))",
-                """
-                await self.carry_out(gid, ABORT)
+                old="self.emit(Asked(gid=gid))",
+                new="""
+                await self.carry_out(gid, Outcome.ABORT)
                 return
                 """,
             ),
         ),
-        "ack-truth",
-        "two-phase-commit/slow-decision",
+        check="ack-truth",
+        schedule="two-phase-commit/slow-decision",
     ),
+    # A participant that is told to wait aborts.
     Mutant(
-        "two-phase-commit",
-        "wait-is-no",
-        (Edit("ResourceManager.resolve", "if decision.outcome == WAIT:", "if False:"),),
-        "ack-truth",
-        "two-phase-commit/slow-decision",
+        pattern="two-phase-commit",
+        name="wait-is-no",
+        edits=(Edit("ResourceManager.resolve", old="if decision.outcome == Outcome.WAIT:", new="if False:"),),
+        check="ack-truth",
+        schedule="two-phase-commit/slow-decision",
     ),
+    # A participant confirms a commit before it is on disk.
     Mutant(
-        "two-phase-commit",
-        "acks-first",
-        (
+        pattern="two-phase-commit",
+        name="acks-first",
+        edits=(
             Edit(
                 "ResourceManager.on_commit",
-                "await self.carry_out(commit.gid, COMMIT)",
-                "self.spawn(partial(self.carry_out, commit.gid, COMMIT))",
+                old="await self.carry_out(commit.gid, Outcome.COMMIT)",
+                new="self.spawn(self.carry_out, commit.gid, Outcome.COMMIT)",
             ),
         ),
-        "atomic-commit",
-        "two-phase-commit/committed-crash",
+        check="atomic-commit",
+        schedule="two-phase-commit/committed-crash",
     ),
+    # A repeated Commit is confirmed while the first one still waits for the disk.
     Mutant(
-        "two-phase-commit",
-        "acks-anothers-commit",
-        (
+        pattern="two-phase-commit",
+        name="acks-anothers-commit",
+        edits=(
             Edit(
                 "ResourceManager.on_commit",
-                "await self.carry_out(commit.gid, COMMIT)",
-                """
+                old="await self.carry_out(commit.gid, Outcome.COMMIT)",
+                new="""
                 if commit.gid in self.database.prepared():
-                    await self.carry_out(commit.gid, COMMIT)
+                    await self.carry_out(commit.gid, Outcome.COMMIT)
                 """,
             ),
         ),
-        "atomic-commit",
-        "two-phase-commit/committed-while-syncing",
+        check="atomic-commit",
+        schedule="two-phase-commit/committed-while-syncing",
     ),
+    # One read-only vote ends the voting.
     Mutant(
-        "two-phase-commit",
-        "reader-for-all",
-        (
+        pattern="two-phase-commit",
+        name="reader-for-all",
+        edits=(
             Edit(
                 "TransactionManager.on_vote",
-                "transaction.missing.discard(vote.src)",
-                """
+                old="transaction.missing.discard(vote.src)",
+                new="""
                 transaction.missing.discard(vote.src)
                 if vote.read_only:
                     transaction.missing.clear()
                 """,
             ),
         ),
-        "atomic-commit",
-        "two-phase-commit/reader-first",
+        check="atomic-commit",
+        schedule="two-phase-commit/reader-first",
     ),
+    # A participant that reads and writes votes as if it only read.
     Mutant(
-        "two-phase-commit",
-        "reads-and-forgets",
-        (Edit("ResourceManager.on_prepare", "if not prepare.effects:", "if prepare.covers:"),),
-        "atomic-commit",
-        "two-phase-commit/reader-writes-too",
+        pattern="two-phase-commit",
+        name="reads-and-forgets",
+        edits=(Edit("ResourceManager.on_prepare", old="if not prepare.effects:", new="if prepare.covers:"),),
+        check="atomic-commit",
+        schedule="two-phase-commit/reader-writes-too",
     ),
+    # An audit reads half of the balances earlier than the rest.
     Mutant(
-        "two-phase-commit",
-        "non-atomic-audit",
-        (
+        pattern="two-phase-commit",
+        name="non-atomic-audit",
+        edits=(
             Edit(
                 "ResourceManager.on_audit",
-                "await self.reply(audit, AuditOk(balances=await accounts.balances(self.database)))",
-                """
-                earlier = await accounts.balances(self.database)
+                old="await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))",
+                new="""
+                earlier = await accounts.read_balances(self.database)
                 await self.sleep(0.005)
-                later = await accounts.balances(self.database)
+                later = await accounts.read_balances(self.database)
                 half = sorted(earlier)[: len(earlier) // 2]
                 await self.reply(audit, AuditOk(balances=later | {account: earlier[account] for account in half}))
                 """,
             ),
         ),
-        "local-conservation",
-        "two-phase-commit/no-fault",
-        ("workload.rate=300", "duration='1s'"),  # A commit must fall between the two halves.
+        check="local-conservation",
+        schedule="two-phase-commit/no-fault",
+        # A commit must fall between the two halves.
+        overrides=("workload.rate=300", "duration='1s'"),
     ),
 )

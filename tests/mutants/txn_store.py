@@ -1,60 +1,68 @@
-"""Hand-written mutants of `txn-store`: realistic bugs that its broken variants do not have."""
+"""Hand-written mutants of the pattern `txn-store`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
 
 from tests.mutants.mutant import Edit, Mutant
 
-FORWARDED = "answer = (await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)).txn"
-
 TXN_STORE = (
+    # A restart numbers the log from 1 again.
     Mutant(
-        "txn-store",
-        "count-forgotten",
-        (Edit("Store.start", 'self.done = len(self.store.scan("log/", Any))', "self.done = 0"),),
-        "strict-serializable",
-        "txn-store/count-after-crash",
+        pattern="txn-store",
+        name="count-forgotten",
+        edits=(
+            Edit("Store.start", old='self.log_length = len(self.store.scan("log/", Any))', new="self.log_length = 0"),
+        ),
+        check="strict-serializable",
+        schedule="txn-store/count-after-crash",
     ),
+    # A forwarded transaction that timed out is reported as aborted.
     Mutant(
-        "txn-store",
-        "surely-failed",
-        (
+        pattern="txn-store",
+        name="surely-failed",
+        edits=(
             Edit(
                 "Store.on_txn",
-                FORWARDED,
-                """
+                old="response = await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)",
+                new="""
                 from chaosctl.node.messages import ErrorCode, RpcError
                 try:
-                    answer = (await self.rpc("n1", request, self.options.request_timeout, TxnOk)).txn
+                    response = await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)
                 except RpcError as error:
                     raise RpcError(ErrorCode.TXN_CONFLICT, error.text) from None
                 """,
             ),
         ),
-        "read-committed",
-        "txn-store/answer-lost",
+        check="read-committed",
+        schedule="txn-store/answer-lost",
     ),
+    # A transaction does not see its own writes.
     Mutant(
-        "txn-store",
-        "reads-before",
-        (
+        pattern="txn-store",
+        name="reads-before",
+        edits=(
             Edit(
                 "Store.compute",
-                'here = changes[name(key)] if name(key) in changes else self.store.get(f"key/{name(key)}", Any, None)',
-                'here = self.store.get(f"key/{name(key)}", Any, None)',
+                old='current = changes[key] if key in changes else self.store.get(f"key/{key}", Any, None)',
+                new='current = self.store.get(f"key/{key}", Any, None)',
             ),
         ),
-        "snapshot-isolation",
-        "txn-store/own-effects",
+        check="snapshot-isolation",
+        schedule="txn-store/own-effects",
     ),
+    # An append replaces the list.
     Mutant(
-        "txn-store",
-        "appends-alone",
-        (
+        pattern="txn-store",
+        name="appends-alone",
+        edits=(
             Edit(
                 "Store.compute",
-                'changes[name(key)] = [*(here or []), value] if f == "append" else value',
-                'changes[name(key)] = [value] if f == "append" else value',
+                old="changes[key] = [*elements, operation.value]",
+                new="changes[key] = [operation.value]",
             ),
         ),
-        "strict-serializable",
-        "txn-store/own-effects",
+        check="strict-serializable",
+        schedule="txn-store/own-effects",
     ),
 )

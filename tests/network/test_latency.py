@@ -16,6 +16,7 @@ from chaosctl.experiment.model import (
     Pareto,
     Uniform,
 )
+from chaosctl.units import NS_PER_S
 
 EXPONENTIAL = Exponential.model_validate({"mean": "4ms"})
 SLOW = Constant.model_validate({"mean": "100ms"})
@@ -35,22 +36,24 @@ LATENCIES = {
 }
 """By name, a distribution and its mean in ns. Samples are in seconds."""
 
-
-@pytest.mark.parametrize(("latency", "expected"), LATENCIES.values(), ids=LATENCIES.keys())
-def test_mean_matches_the_formula(latency: Latency, expected: float) -> None:
-    assert mean_ns(latency) == pytest.approx(expected, rel=1e-3)
+every_latency = pytest.mark.parametrize("latency", [latency for latency, _mean in LATENCIES.values()], ids=LATENCIES)
 
 
-@pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
+@pytest.mark.parametrize(("latency", "expected_ns"), LATENCIES.values(), ids=LATENCIES.keys())
+def test_mean_matches_the_formula(latency: Latency, expected_ns: float) -> None:
+    assert mean_ns(latency) == pytest.approx(expected_ns, rel=1e-3)
+
+
+@every_latency
 def test_samples_match_the_mean_and_are_not_negative(latency: Latency) -> None:
     draw = sampler(latency)
     random = Random(7)
     draws = [draw(random) for _ in range(20_000)]
     assert min(draws) >= 0
-    assert sum(draws) / len(draws) * 1e9 == pytest.approx(mean_ns(latency), rel=0.04)
+    assert sum(draws) / len(draws) * NS_PER_S == pytest.approx(mean_ns(latency), rel=0.04)
 
 
-@pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
+@every_latency
 def test_sampler_keeps_no_state(latency: Latency) -> None:
     draw = sampler(latency)
     draw(Random(1))  # A cached second value, as in random.gauss, would show below.
@@ -63,8 +66,10 @@ def test_mixture_draws_each_part_by_its_weight() -> None:
     mixture = Mixture.model_validate({"of": [{"weight": 9.0, "latency": fast}, {"weight": 1.0, "latency": SLOW}]})
     draw = sampler(mixture)
     random = Random(1)
-    slow = sum(draw(random) > 0.05 for _ in range(10_000))
-    assert 800 < slow < 1200
+    draws = [draw(random) for _ in range(10_000)]
+    share_of_slow = draws.count(max(draws)) / len(draws)
+    assert max(draws) == 0.1
+    assert share_of_slow == pytest.approx(1 / (9 + 1), rel=0.15)
 
 
 def test_pareto_tail_without_a_mean_reports_infinity() -> None:

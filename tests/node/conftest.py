@@ -1,7 +1,4 @@
-"""A bench with one node in memory.
-
-`fake_host.py` explains `Bench`. The fixture `nursery` is pytest-trio's.
-"""
+"""The `bench` fixture, which runs one node in memory, without a runner or a network."""
 
 from collections.abc import Callable
 
@@ -10,14 +7,17 @@ import trio
 
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
-from tests.node.fake_host import Bench
+from tests.node.fake_host import Bench, make_pattern
 
 
 @pytest.fixture
 def bench(nursery: trio.Nursery) -> Callable[..., Bench]:
-    """Make a bench for these roles: `bench(echoer=Echoer)`."""
+    """Return a function that builds a bench from roles, as in `bench(echoer=Echoer)`, or from a whole `pattern`.
 
-    def make(*, nodes: tuple[str, ...] = ("n1",), pattern: Pattern | None = None, **roles: type[Role]) -> Bench:
-        return Bench(nursery, pattern or Pattern("test", "for tests", roles, (), ()), nodes)
+    The node's tasks run in pytest-trio's `nursery`, so they end with the test.
+    """
 
-    return make
+    def build(*, nodes: tuple[str, ...] = ("n1",), pattern: Pattern | None = None, **roles: type[Role]) -> Bench:
+        return Bench(nursery, pattern or make_pattern(roles), nodes)
+
+    return build

@@ -23,11 +23,15 @@ from chaosctl.node.host import Settings
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
+from chaosctl.units import to_ns
+
+MAX_TEST_S = 3600
+"""A limit in virtual seconds, so a test that hangs fails at once."""
 
 
 def _run_in_virtual_time(test: Callable[[], Awaitable[Any]], *, instruments: Any, **_: Any) -> Any:
     async def bounded() -> Any:
-        with trio.fail_after(3600):  # Virtual seconds: a hanging test fails at once.
+        with trio.fail_after(MAX_TEST_S):
             return await test()
 
     return trio.run(bounded, instruments=instruments, clock=trio.testing.MockClock(autojump_threshold=0))
@@ -35,6 +39,11 @@ def _run_in_virtual_time(test: Callable[[], Awaitable[Any]], *, instruments: Any
 
 in_virtual_time = pytest.mark.trio(run=_run_in_virtual_time)
 """Marks async tests: waiting takes no time. (pytest-trio's own clock fixture works only where a test asks for it.)"""
+
+
+def make_pattern(roles: Mapping[str, type[Role]], **fields: Any) -> Pattern:
+    """Return a pattern that has these roles, and no workloads or checks."""
+    return Pattern(name="test", summary="for tests", roles=roles, workloads=(), checks=(), **fields)
 
 
 class Probe(Role):
@@ -57,10 +66,10 @@ class FakeDisk:
         """Forget the last `lost` syncs, and return what remains. A write of None is a deletion."""
         if lost:
             del self.syncs[-lost:]
-        kept: dict[str, bytes | None] = {}
+        contents: dict[str, bytes | None] = {}
         for writes in self.syncs:
-            kept.update(writes)
-        return {key: value for key, value in kept.items() if value is not None}
+            contents.update(writes)
+        return {key: value for key, value in contents.items() if value is not None}
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
         await trio.sleep(self.latency_s + seconds)
@@ -73,15 +82,15 @@ class FakeHost:
     def __init__(self, disk: FakeDisk | None = None, points: dict[str, int] | None = None) -> None:
         self.disk = disk or FakeDisk()
         self.points = points if points is not None else {}
-        self.lines: list[dict[str, Any]] = []
-        self.exit_reason: str | None = None
-        self.exception: BaseException | None = None
-        self.scope = trio.CancelScope()
-        self.drained = True
-        self.began = trio.current_time()
+        self.lines: list[dict[str, Any]] = []  # All output, decoded.
+        self.exit_reason: str | None = None  # None while the node runs.
+        self.exception: BaseException | None = None  # What a role raised, if that ended the node.
+        self.scope = trio.CancelScope()  # Cancelling it kills the node.
+        self.drained = True  # A test clears this to pretend that output is still buffered.
+        self._start_time = trio.current_time()
 
     def now_ns(self) -> int:
-        return round((trio.current_time() - self.began) * 1e9)
+        return to_ns(trio.current_time() - self._start_time)
 
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(seconds)
@@ -126,8 +135,8 @@ class Bench:
         """Start the next incarnation. With `init`, send the init message and let the node handle it."""
         self.incarnation += 1
         self.host = FakeHost(self.disk, self.points)
-        given = Settings(**{"incarnation": self.incarnation, "events": True, **settings})
-        self.node = Node(self.host, self.pattern, given)
+        node_settings = Settings(**{"incarnation": self.incarnation, "events": True, **settings})
+        self.node = Node(self.host, self.pattern, node_settings)
         self.nursery.start_soon(self._run, self.host, self.node)
         if init:
             self.init()
@@ -148,10 +157,10 @@ class Bench:
 
     async def ask(self, src: str = "c1", **body: Any) -> dict[str, Any]:
         """Send a message, and return the body of the next line to its sender."""
-        before = len(self.host.lines)
+        lines_before = len(self.host.lines)
         self.deliver(src, **body)
         await self.settle()
-        answers = [line["body"] for line in self.host.lines[before:] if line["dest"] == src]
+        answers = [line["body"] for line in self.host.lines[lines_before:] if line["dest"] == src]
         assert answers, f"no answer to {body}"
         return answers[0]
 
@@ -168,7 +177,7 @@ class Bench:
         await self.start(**settings)
 
     async def _run(self, host: FakeHost, node: Node) -> None:
-        """Run the node. If it raises an exception, keep the traceback."""
+        """Run the node. If it raises an exception, keep that in `host.exception`."""
         try:
             with host.scope:
                 await node.run()

@@ -1,6 +1,6 @@
 """The calls of a role: send, reply, rpc, sleep, timeout, now, random, spawn.
 
-`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+`node` is the node n1 in memory, and `node.probe` is its role, through which a test makes calls.
 """
 
 import pytest
@@ -18,10 +18,6 @@ class Echo(Message):
 
 class EchoOk(Message):
     text: str
-
-
-class Other(Message):
-    pass
 
 
 class Echoer(Probe):
@@ -57,6 +53,9 @@ async def start_rpc(node, nursery, timeout=1.0):
     return node.host.lines[-1], outcome
 
 
+# Sending and replying.
+
+
 async def test_reply_carries_the_request_id(node):
     assert await node.ask("c7", type="echo", msg_id=5, text="hi") == {"type": "echo_ok", "in_reply_to": 5, "text": "hi"}
 
@@ -84,6 +83,9 @@ async def test_message_ids_are_unique_across_restarts(node):
     assert ids == sorted(ids)
 
 
+# RPCs.
+
+
 async def test_rpc_returns_the_answer_that_carries_its_msg_id(node, nursery):
     request, outcome = await start_rpc(node, nursery)
     assert (request["dest"], request["body"]["type"]) == ("n2", "echo")
@@ -93,23 +95,39 @@ async def test_rpc_returns_the_answer_that_carries_its_msg_id(node, nursery):
 
 
 async def test_unanswered_rpc_times_out(node, nursery):
-    began = trio.current_time()
-    _, outcome = await start_rpc(node, nursery, timeout=0.75)
-    await trio.sleep(0.74)
+    timeout_s = 0.75
+    margin_s = 0.01
+    start_time = trio.current_time()
+    _, outcome = await start_rpc(node, nursery, timeout=timeout_s)
+
+    await trio.sleep(timeout_s - margin_s)
     assert not outcome
-    await trio.sleep(0.02)
+
+    await trio.sleep(2 * margin_s)
     assert outcome[0].code == ErrorCode.TIMEOUT
-    assert trio.current_time() - began < 0.77
+    assert trio.current_time() - start_time < timeout_s + 2 * margin_s
 
 
 async def test_rpc_raises_the_error_that_it_is_answered_with(node, nursery):
     request, outcome = await start_rpc(node, nursery)
-    node.deliver("n2", type="error", in_reply_to=request["body"]["msg_id"], code=11, text="not now", leader="n3")
+    node.deliver(
+        "n2",
+        type="error",
+        in_reply_to=request["body"]["msg_id"],
+        code=ErrorCode.TEMPORARILY_UNAVAILABLE,
+        text="not now",
+        leader="n3",
+    )
     await node.settle()
-    assert (outcome[0].code, outcome[0].text, outcome[0].leader) == (11, "not now", "n3")
+    [error] = outcome
+    assert (error.code, error.text, error.leader) == (ErrorCode.TEMPORARILY_UNAVAILABLE, "not now", "n3")
 
 
-@pytest.mark.parametrize("body", [{"type": "other"}, {"type": "echo_ok"}, {"type": "echo", "text": "?"}])
+@pytest.mark.parametrize(
+    "body",
+    [{"type": "other"}, {"type": "echo_ok"}, {"type": "echo", "text": "?"}],
+    ids=["unknown type", "missing field", "type of a request"],
+)
 async def test_unexpected_reply_is_an_indeterminate_error(node, nursery, body):
     request, outcome = await start_rpc(node, nursery)
     node.deliver("n2", in_reply_to=request["body"]["msg_id"], **body)
@@ -154,41 +172,44 @@ async def test_forwarded_request_gets_a_new_id(bench):
     }
 
 
+# The node's clock.
+
+
 async def test_now_is_run_time_times_rate_plus_offset(bench):
     node = bench(probe=Probe)
     await node.start()
     node.deliver("runner", type="clock", rate=1.5, offset=-2.0)
     await trio.sleep(10)
-    assert node.probe.now() == pytest.approx(13.0)
+    assert node.probe.now() == pytest.approx(10 * 1.5 - 2.0)
 
 
 async def test_timers_follow_clock_rate_but_not_offset(bench):
     node = bench(probe=Probe)
     await node.start()
     node.deliver("runner", type="clock", rate=2.0, offset=100.0)
-    began = trio.current_time()
+    start_time = trio.current_time()
     await node.probe.sleep(3.0)
     with node.probe.timeout(1.0) as scope:
         await trio.sleep_forever()
     assert scope.cancelled_caught
-    assert trio.current_time() - began == pytest.approx(2.0)
+    assert trio.current_time() - start_time == pytest.approx((3.0 + 1.0) / 2.0)
 
 
 async def test_only_an_offset_makes_the_clock_jump(node):
-    shown = []
+    readings = []  # Just before and just after each change of the clock.
     for offset, rate in ((0.0, 0.9), (-5.0, 2.0), (-5.0, 1.0), (0.0, 1.0)):
         await trio.sleep(10)
-        shown.append(node.probe.now())
+        readings.append(node.probe.now())
         node.deliver("runner", type="clock", offset=offset, rate=rate)
-        shown.append(node.probe.now())
-    assert shown == pytest.approx([10, 10, 19, 14, 34, 34, 44, 49])
+        readings.append(node.probe.now())
+    assert readings == pytest.approx([10, 10, 19, 14, 34, 34, 44, 49])
 
 
 async def test_clock_includes_earlier_drift(node):
     await trio.sleep(10)
     node.deliver("runner", type="clock", rate=2.0, drifted=3.0)
     await trio.sleep(1)
-    assert node.probe.now() == pytest.approx(15.0)
+    assert node.probe.now() == pytest.approx(10 + 3.0 + 1 * 2.0)
 
 
 async def test_only_the_runner_sets_a_nodes_clock(node):
@@ -196,14 +217,22 @@ async def test_only_the_runner_sets_a_nodes_clock(node):
     assert node.probe.now() == pytest.approx(0.0)
 
 
+# Random numbers and background tasks.
+
+
 async def test_random_numbers_depend_on_seed_and_incarnation(bench):
-    draws = []
-    for seed, incarnation in ((1, 0), (1, 0), (2, 0), (1, 1)):
+    async def draw_first_number(seed, incarnation):
         node = bench(probe=Probe)
         await node.start(seed=seed, incarnation=incarnation)
-        draws.append(node.probe.random.random())
-    assert draws[0] == draws[1]
-    assert len(set(draws)) == 3
+        return node.probe.random.random()
+
+    original = await draw_first_number(seed=1, incarnation=0)
+    repeated = await draw_first_number(seed=1, incarnation=0)
+    other_seed = await draw_first_number(seed=2, incarnation=0)
+    restarted = await draw_first_number(seed=1, incarnation=1)
+
+    assert original == repeated
+    assert len({original, other_seed, restarted}) == 3
 
 
 async def test_spawned_task_runs_until_the_node_crashes(node):

@@ -2,22 +2,27 @@
 
 A prepared transaction has a global ID, `gid`. It is in doubt until it is committed or rolled back.
 
-`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+`node` is the node n1 in memory, and `node.probe` is its role, through which a test makes calls.
 """
 
 import pytest
 import trio
 
 from chaosctl.node.messages import RpcError
-from chaosctl.node.pattern import Options, Pattern
+from chaosctl.node.pattern import Options
 from chaosctl.node.role import LockTimeout
-from tests.node.fake_host import Probe, in_virtual_time
+from tests.node.fake_host import Probe, in_virtual_time, make_pattern
 
 pytestmark = in_virtual_time
 
+LOCK_TIMEOUT_S = 0.5
+
+SYNC_S = 1.0
+"""The duration of a sync on a slow disk, in virtual time."""
+
 
 class ShortLockTimeout(Options):
-    lock_timeout: float = 0.5
+    lock_timeout: float = LOCK_TIMEOUT_S
 
 
 class Refused(Exception):
@@ -27,7 +32,7 @@ class Refused(Exception):
 @pytest.fixture
 async def node(bench):
     """A started node whose database has the rows a and b, both 100."""
-    node = bench(pattern=Pattern("bank", "", {"probe": Probe}, (), (), options=ShortLockTimeout))
+    node = bench(pattern=make_pattern({"probe": Probe}, options=ShortLockTimeout))
     await node.start()
     async with node.probe.database.transaction() as tx:
         await tx.put("a", 100)
@@ -35,12 +40,12 @@ async def node(bench):
     return node
 
 
-async def read(node, key):
+async def read_row(node, key):
     async with node.probe.database.transaction() as tx:
         return await tx.get(key, int)
 
 
-async def prepare(node, gid="g1", **rows):
+async def prepare_rows(node, gid="g1", **rows):
     """Write `rows` in a transaction, and leave it in doubt."""
     async with node.probe.database.transaction(gid=gid) as tx:
         for key, value in rows.items():
@@ -48,9 +53,12 @@ async def prepare(node, gid="g1", **rows):
         await tx.prepare()
 
 
+# Atomicity and isolation.
+
+
 async def test_transaction_is_durable_when_its_block_ends(node):
     await node.restart()
-    assert (await read(node, "a"), await read(node, "c")) == (100, None)
+    assert (await read_row(node, "a"), await read_row(node, "c")) == (100, None)
 
 
 async def test_transaction_writes_all_its_rows_in_one_sync(node):
@@ -58,7 +66,7 @@ async def test_transaction_writes_all_its_rows_in_one_sync(node):
 
 
 async def test_transaction_that_only_reads_does_not_sync(node):
-    await read(node, "a")
+    await read_row(node, "a")
     assert len(node.disk.syncs) == 1
 
 
@@ -70,7 +78,7 @@ async def test_transaction_that_raises_changes_nothing_and_frees_its_rows(node):
 
     with pytest.raises(Refused):
         await refuse()
-    assert await read(node, "a") == 100
+    assert await read_row(node, "a") == 100
 
 
 async def test_transaction_that_is_timed_out_changes_nothing_and_frees_its_rows(node):
@@ -78,7 +86,7 @@ async def test_transaction_that_is_timed_out_changes_nothing_and_frees_its_rows(
         async with node.probe.database.transaction() as tx:
             await tx.put("a", 0)
             await trio.sleep_forever()
-    assert await read(node, "a") == 100
+    assert await read_row(node, "a") == 100
 
 
 async def test_uncommitted_writes_are_private(node):
@@ -92,7 +100,7 @@ async def test_uncommitted_writes_are_private(node):
 
 
 async def test_row_is_shown_to_others_only_when_it_is_durable(node, nursery):
-    node.disk.latency_s = 1.0
+    node.disk.latency_s = SYNC_S
     async with node.probe.database.transaction() as other:
 
         async def write():
@@ -100,14 +108,17 @@ async def test_row_is_shown_to_others_only_when_it_is_durable(node, nursery):
                 await tx.put("a", 1)
 
         nursery.start_soon(write)
-        await trio.sleep(0.9)
+        await trio.sleep(0.9 * SYNC_S)
         assert (await other.scan("a", int)) == {"a": 100}
-        await trio.sleep(0.2)
+        await trio.sleep(0.2 * SYNC_S)
         assert (await other.scan("a", int)) == {"a": 1}
 
 
 async def test_rows_are_hidden_from_the_store(node):
     assert not node.probe.store.scan("", int)
+
+
+# Row locks.
 
 
 async def test_locks_are_granted_in_order(node, nursery):
@@ -125,36 +136,39 @@ async def test_locks_are_granted_in_order(node, nursery):
         await node.settle()
     await trio.sleep(1)
     assert order == ["first", "second", "third"]
-    assert await read(node, "a") == 103
+    assert await read_row(node, "a") == 103
 
 
 async def test_lock_wait_times_out(node):
     async with node.probe.database.transaction() as holder:
         await holder.put("a", 1)
-        began = trio.current_time()
+        start_time = trio.current_time()
         with pytest.raises(LockTimeout, match="a stayed locked"):
-            await read(node, "a")
-        assert trio.current_time() - began == pytest.approx(0.5)
-    assert await read(node, "a") == 1
+            await read_row(node, "a")
+        assert trio.current_time() - start_time == pytest.approx(LOCK_TIMEOUT_S)
+    assert await read_row(node, "a") == 1
 
 
 async def test_cancelled_waiter_is_skipped(node, nursery):
     async with node.probe.database.transaction() as holder:
         await holder.get("a", int)
         with node.probe.timeout(0.1):
-            await read(node, "a")
-        nursery.start_soon(read, node, "a")
+            await read_row(node, "a")
+        nursery.start_soon(read_row, node, "a")
         await node.settle()
-    assert await read(node, "a") == 100
+    assert await read_row(node, "a") == 100
+
+
+# Prepared transactions.
 
 
 async def test_prepared_transaction_shows_nothing_and_keeps_its_rows_locked(node):
-    await prepare(node, a=1)
+    await prepare_rows(node, a=1)
     assert node.probe.database.prepared() == ["g1"]
     async with node.probe.database.transaction() as tx:
         assert await tx.scan("a", int) == {"a": 100}
     with pytest.raises(LockTimeout):
-        await read(node, "a")
+        await read_row(node, "a")
 
 
 async def test_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_locked(node):
@@ -166,29 +180,29 @@ async def test_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_lock
     assert node.probe.database.prepared() == ["g1"]
     for key in ("a", "b"):
         with pytest.raises(LockTimeout):
-            await read(node, key)
+            await read_row(node, key)
 
 
-@pytest.mark.parametrize("crashes", [False, True])
+@pytest.mark.parametrize("crashes", [False, True], ids=["while running", "after a crash"])
 async def test_prepared_transaction_is_committed_once_and_durably(node, crashes):
-    await prepare(node, a=1, c=3)
+    await prepare_rows(node, a=1, c=3)
     if crashes:
         await node.restart()
     assert await node.probe.database.commit_prepared("g1")
     assert not await node.probe.database.commit_prepared("g1")
     await node.restart()
-    assert (await read(node, "a"), await read(node, "c"), node.probe.database.prepared()) == (1, 3, [])
+    assert (await read_row(node, "a"), await read_row(node, "c"), node.probe.database.prepared()) == (1, 3, [])
 
 
-@pytest.mark.parametrize("crashes", [False, True])
+@pytest.mark.parametrize("crashes", [False, True], ids=["while running", "after a crash"])
 async def test_prepared_transaction_is_rolled_back_once_and_durably(node, crashes):
-    await prepare(node, a=1)
+    await prepare_rows(node, a=1)
     if crashes:
         await node.restart()
     assert await node.probe.database.rollback_prepared("g1")
     assert not await node.probe.database.commit_prepared("g1")
     await node.restart()
-    assert (await read(node, "a"), node.probe.database.prepared()) == (100, [])
+    assert (await read_row(node, "a"), node.probe.database.prepared()) == (100, [])
 
 
 async def test_deletion_is_prepared_and_committed_like_any_write(node):
@@ -198,50 +212,50 @@ async def test_deletion_is_prepared_and_committed_like_any_write(node):
     await node.restart()
     await node.probe.database.commit_prepared("g1")
     await node.restart()
-    assert await read(node, "a") is None
+    assert await read_row(node, "a") is None
 
 
 async def test_gids_in_doubt_are_listed_oldest_first_also_after_a_crash(node):
     for gid, row in (("g9", "a"), ("g1", "b"), ("g5", "c")):
-        await prepare(node, gid, **{row: 1})
+        await prepare_rows(node, gid, **{row: 1})
     assert node.probe.database.prepared() == ["g9", "g1", "g5"]
     await node.restart()
-    await prepare(node, "g0", d=1)
+    await prepare_rows(node, "g0", d=1)
     assert node.probe.database.prepared() == ["g9", "g1", "g5", "g0"]
 
 
 async def test_crash_before_a_prepare_is_synced_leaves_nothing_in_doubt(node, nursery):
-    node.disk.latency_s = 1.0
-    nursery.start_soon(prepare, node)
-    await trio.sleep(0.5)
+    node.disk.latency_s = SYNC_S
+    nursery.start_soon(prepare_rows, node)
+    await trio.sleep(SYNC_S / 2)
     assert node.probe.database.prepared() == []
     await node.restart()
     assert node.probe.database.prepared() == []
 
 
 async def test_second_commit_of_a_gid_is_not_answered_before_the_first_is_durable(node, nursery):
-    await prepare(node, a=1)
-    node.disk.latency_s = 1.0
+    await prepare_rows(node, a=1)
+    node.disk.latency_s = SYNC_S
     nursery.start_soon(node.probe.database.commit_prepared, "g1")
-    await trio.sleep(0.25)
-    syncs = len(node.disk.syncs)
+    await trio.sleep(SYNC_S / 4)
+    syncs_before = len(node.disk.syncs)
     assert not await node.probe.database.commit_prepared("g1")
-    assert len(node.disk.syncs) == syncs + 1
+    assert len(node.disk.syncs) == syncs_before + 1
 
 
 async def test_rollback_waits_for_a_running_prepare(node, nursery):
-    node.disk.latency_s = 1.0
-    nursery.start_soon(prepare, node, "g1")
-    await trio.sleep(0.5)
+    node.disk.latency_s = SYNC_S
+    nursery.start_soon(prepare_rows, node, "g1")
+    await trio.sleep(SYNC_S / 2)
     assert await node.probe.database.rollback_prepared("g1")
     assert node.probe.database.prepared() == []
 
 
 async def test_gid_that_is_in_doubt_cannot_be_prepared_again(node):
-    await prepare(node, a=1)
+    await prepare_rows(node, a=1)
     with pytest.raises(RpcError, match="already prepared"):
-        await prepare(node, b=1)
-    assert await read(node, "b") == 100
+        await prepare_rows(node, b=1)
+    assert await read_row(node, "b") == 100
 
 
 async def test_prepared_transaction_takes_no_further_writes(node):
@@ -255,14 +269,17 @@ async def test_prepared_transaction_takes_no_further_writes(node):
     assert node.probe.database.prepared() == ["g1"]
 
 
+# Commits and the feed of changes.
+
+
 async def test_timeout_does_not_interrupt_a_commit(node):
-    node.disk.latency_s = 1.0
-    with node.probe.timeout(0.5) as scope:
+    node.disk.latency_s = SYNC_S
+    with node.probe.timeout(SYNC_S / 2) as scope:
         async with node.probe.database.transaction() as tx:
             await tx.put("a", 1)
     assert scope.cancelled_caught
-    await trio.sleep(1)
-    assert await read(node, "a") == 1
+    await trio.sleep(SYNC_S)
+    assert await read_row(node, "a") == 1
 
 
 async def test_transaction_and_the_store_are_written_by_the_same_sync(node):

@@ -1,6 +1,6 @@
 """Dispatch: routing of messages, error replies, and isolation between handlers.
 
-`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+`node` is the node n1 in memory, and `node.probe` is its role, through which a test makes calls.
 """
 
 from contextvars import ContextVar
@@ -8,6 +8,7 @@ from contextvars import ContextVar
 import pytest
 import trio
 
+from chaosctl.node.events import MIN_DROPS_TO_REPORT
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.role import LockTimeout, Role
 from tests.node.fake_host import Probe, in_virtual_time
@@ -15,6 +16,7 @@ from tests.node.fake_host import Probe, in_virtual_time
 pytestmark = in_virtual_time
 
 LEAK: ContextVar[str] = ContextVar("LEAK", default="clean")
+"""A context variable that handlers change. No handler may see the change of another."""
 
 
 class Count(Message):
@@ -30,7 +32,7 @@ class Wait(Message):
 
 
 class WaitOk(Message):
-    scope: str = ""
+    pass
 
 
 class Fail(Message):
@@ -89,6 +91,9 @@ async def node(bench):
     return node
 
 
+# Decoding and routing.
+
+
 async def test_message_arrives_as_its_class_with_its_sender(node):
     node.deliver("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
     await node.settle()
@@ -103,7 +108,7 @@ async def test_reply_that_no_rpc_waits_for_goes_to_the_handler_of_its_type(node)
 
 
 async def test_unhandled_replies_are_dropped_and_reported_once(node):
-    for _ in range(1_000):
+    for _ in range(MIN_DROPS_TO_REPORT):
         node.deliver("n3", type="unheard_of", in_reply_to=17, msg_id=3)
     assert [body["type"] for body in node.sent("problem") + node.sent("error")] == ["problem"]
     assert "a reply that no request waits for" in node.sent("problem")[0]["what"]
@@ -126,7 +131,11 @@ async def test_body_that_does_not_fit_its_type_is_answered_malformed(node):
     assert "to" in answer["text"]
 
 
-@pytest.mark.parametrize("line", [b"", b"{", b"[]", b'{"src":"n2"}', b'{"src":"n2","body":{}}', b"\xff"])
+@pytest.mark.parametrize(
+    "line",
+    [b"", b"{", b"[]", b'{"src":"n2"}', b'{"src":"n2","body":{}}', b"\xff"],
+    ids=["empty", "cut short", "no object", "no body", "no type", "no UTF-8"],
+)
 async def test_line_that_is_no_message_is_dropped(node, line):
     lines_before = len(node.host.lines)
     node.node.receive(line)
@@ -135,9 +144,18 @@ async def test_line_that_is_no_message_is_dropped(node, line):
     assert (await node.ask(type="count", msg_id=1, to=2))["total"] == 2
 
 
+# Errors.
+
+
 async def test_rpc_error_that_leaves_a_handler_answers_its_request(node):
     answer = await node.ask(type="fail", msg_id=4, how="refuse")
-    assert answer == {"type": "error", "in_reply_to": 4, "code": 11, "text": "no leader yet", "leader": "n2"}
+    assert answer == {
+        "type": "error",
+        "in_reply_to": 4,
+        "code": ErrorCode.TEMPORARILY_UNAVAILABLE,
+        "text": "no leader yet",
+        "leader": "n2",
+    }
 
 
 async def test_lock_timeout_that_leaves_a_handler_is_answered_as_a_conflict(node):
@@ -164,14 +182,14 @@ async def test_unexpected_exception_ends_the_node(node):
 async def test_unsolicited_error_goes_to_on_error(bench):
     node = bench(forwarder=ErrorForwarder)
     await node.start()
-    node.deliver("n2", type="error", in_reply_to=8, code=14, text="no")
+    node.deliver("n2", type="error", in_reply_to=8, code=ErrorCode.ABORT, text="no")
     await node.settle()
-    assert (node.host.lines[-1]["dest"], node.host.lines[-1]["body"]["code"]) == ("n9", 14)
+    assert (node.host.lines[-1]["dest"], node.host.lines[-1]["body"]["code"]) == ("n9", ErrorCode.ABORT)
 
 
 async def test_unsolicited_error_without_a_handler_is_dropped(node):
     lines_before = len(node.host.lines)
-    node.deliver("n2", type="error", in_reply_to=8, code=14, text="no")
+    node.deliver("n2", type="error", in_reply_to=8, code=ErrorCode.ABORT, text="no")
     await node.settle()
     assert len(node.host.lines) == lines_before
     assert node.host.exception is None
@@ -182,6 +200,9 @@ async def test_only_the_runner_sends_operator_commands(node):
     await node.settle()
     assert (await node.ask(type="operator", msg_id=1, command="promote"))["code"] == ErrorCode.NOT_SUPPORTED
     assert node.probe.commands == [("promote", {"to": "n2"})]
+
+
+# The tasks in which handlers run.
 
 
 async def test_handler_that_waits_does_not_keep_others_waiting(node):

@@ -2,7 +2,7 @@
 
 The ID of an event is "node/incarnation/number".
 
-`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+`node` is the node n1 in memory, and `node.probe` is its role, through which a test makes calls.
 """
 
 import pytest
@@ -14,12 +14,15 @@ from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time
 
+SYNC_S = 1.0
+"""The duration of a sync on a slow disk, in virtual time."""
+
 
 @pytest.fixture
 async def node(bench):
-    """A started node on which every sync takes 1 s."""
+    """A started node on which every sync takes SYNC_S."""
     node = bench(probe=Probe)
-    node.disk.latency_s = 1.0
+    node.disk.latency_s = SYNC_S
     await node.start()
     return node
 
@@ -52,9 +55,9 @@ async def test_durable_event_waits_for_its_sync(node, nursery):
     node.probe.store.put("vote", "n2")
     node.probe.emit("voted", durable=True, term=3)
     nursery.start_soon(node.probe.store.sync)
-    await trio.sleep(0.9)
+    await trio.sleep(0.9 * SYNC_S)
     assert not node.events("voted")
-    await trio.sleep(0.2)
+    await trio.sleep(0.2 * SYNC_S)
     assert node.events("voted")[0]["fields"] == {"term": 3}
 
 
@@ -67,9 +70,9 @@ async def test_durable_event_is_sent_before_the_role_continues(node):
 async def test_durable_event_emitted_during_a_sync_waits_for_the_next(node, nursery):
     node.probe.store.put("a", 1)
     nursery.start_soon(node.probe.store.sync)
-    await trio.sleep(0.5)
+    await trio.sleep(SYNC_S / 2)
     node.probe.emit("voted", durable=True)
-    await trio.sleep(5)
+    await trio.sleep(5 * SYNC_S)
     assert not node.events("voted")
     await node.probe.store.sync()
     assert node.events("voted")

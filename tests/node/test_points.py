@@ -3,7 +3,7 @@
 A point is the moment before or after a call of a role: "voter.decision:pre" comes before the voter's sync named
 "decision". Arming a point tells the node what to do when it gets there for the nth time.
 
-`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+`node` is the node n1 in memory, and `node.probe` is its role, through which a test makes calls.
 """
 
 import pytest
@@ -11,6 +11,7 @@ import trio
 
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import Message
+from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time
@@ -32,9 +33,9 @@ class Voter(Probe):
         await self.send("n3", vote)
 
 
-def armed(name, nth=1, action="crash", **more):
-    """Return a list of one armed point. The name "*" means every point, and an `nth` of 0 every time."""
-    return [ArmedPoint(name, nth, action, **more)]
+def arm(name, nth=1, action="crash", **fields):
+    """Return the `armed` setting of a node that has this one point armed."""
+    return [ArmedPoint(name, nth, action, **fields)]
 
 
 @pytest.fixture
@@ -42,7 +43,7 @@ def node(bench):
     return bench(voter=Voter)
 
 
-async def vote(node, times=1):
+async def request_votes(node, times=1):
     """Ask the node for a vote several times, as long as it runs."""
     for number in range(times):
         if node.host.exit_reason is None:
@@ -54,13 +55,13 @@ async def test_disarmed_point_does_not_trigger(node):
     await node.start()
     node.deliver("runner", type="arm", name="voter.decision:pre", nth=1, action="crash")
     node.deliver("runner", type="disarm")
-    await vote(node)
+    await request_votes(node)
     assert node.host.exit_reason is None
 
 
 async def test_every_call_is_a_point_before_and_after_it(node):
-    await node.start(armed=armed("*", 0, "report"))
-    await vote(node)
+    await node.start(armed=arm(EVERY_POINT, nth=EVERY_PASS, action="report"))
+    await request_votes(node)
     assert [body["point"] for body in node.sent("point_reached")] == [
         "voter.decision:pre",
         "voter.decision:post",
@@ -72,7 +73,7 @@ async def test_every_call_is_a_point_before_and_after_it(node):
 
 
 async def test_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
-    await node.start(armed=armed("*", 0, "report"))
+    await node.start(armed=arm(EVERY_POINT, nth=EVERY_PASS, action="report"))
     database = node.probe.database
     async with database.transaction("transfer", "g1") as tx:
         await tx.put("a", 1)
@@ -84,8 +85,14 @@ async def test_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
     node.deliver("n2", type="vote_ok", in_reply_to=node.sent("vote")[0]["msg_id"])
     await node.settle()
     names = [body["point"].removeprefix("voter.") for body in node.sent("point_reached")]
-    calls = ["yes:pre", "yes:post", "transfer:post", "do:pre", "do:post", "rollback-prepared:pre"]
-    assert names == ["transfer:pre", *calls, "rollback-prepared:post", "rpc.vote:pre", "rpc.vote:post"]
+    assert names == [
+        "transfer:pre",
+        *("yes:pre", "yes:post"),  # The prepare is inside the transaction.
+        "transfer:post",
+        *("do:pre", "do:post"),
+        *("rollback-prepared:pre", "rollback-prepared:post"),
+        *("rpc.vote:pre", "rpc.vote:post"),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -98,8 +105,8 @@ async def test_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
     ],
 )
 async def test_node_reports_the_armed_point_and_crashes(node, point, syncs, answers):
-    await node.start(armed=armed(point))
-    await vote(node)
+    await node.start(armed=arm(point))
+    await request_votes(node)
     assert node.host.exit_reason is not None
     assert (len(node.disk.syncs), len(node.sent("vote_ok"))) == (syncs, answers)
     assert node.host.lines[-1]["body"] == {"type": "point_reached", "point": point, "nth": 1, "action": "crash"}
@@ -107,40 +114,40 @@ async def test_node_reports_the_armed_point_and_crashes(node, point, syncs, answ
 
 
 async def test_node_crashes_at_the_nth_time_and_not_before(node):
-    await node.start(armed=armed("voter.decision:post", nth=3))
-    await vote(node, times=5)
+    await node.start(armed=arm("voter.decision:post", nth=3))
+    await request_votes(node, times=5)
     assert (len(node.disk.syncs), len(node.sent("vote_ok"))) == (3, 2)
 
 
-async def test_occurrences_count_across_restarts(node):
-    point = armed("voter.decision:post", nth=3)
+async def test_passes_count_across_restarts(node):
+    point = arm("voter.decision:post", nth=3)
     await node.start(armed=point)
-    await vote(node, times=2)
+    await request_votes(node, times=2)
     node.crash()
     await node.start(armed=point)
-    await vote(node)
+    await request_votes(node)
     assert node.sent("point_reached")[0]["nth"] == 3
 
 
 async def test_point_does_not_trigger_again_after_a_restart(node):
-    point = armed("voter.decision:post", nth=1)
+    point = arm("voter.decision:post", nth=1)
     await node.start(armed=point)
-    await vote(node)
+    await request_votes(node)
     await node.start(armed=point)
-    await vote(node, times=3)
+    await request_votes(node, times=3)
     assert node.host.exit_reason is None
     assert len(node.sent("vote_ok")) == 3
 
 
-async def test_occurrences_seen_by_the_runner_count(node):
-    await node.start(armed=armed("voter.decision:post", nth=3, seen=2))
-    await vote(node)
+async def test_passes_seen_by_the_runner_count(node):
+    await node.start(armed=arm("voter.decision:post", nth=3, seen=2))
+    await request_votes(node)
     assert node.host.exit_reason is not None
 
 
 async def test_stall_blocks_only_its_task(node):
-    await node.start(armed=armed("voter.send.vote:pre", action="stall", stall=2.0))
-    await vote(node, times=2)
+    await node.start(armed=arm("voter.send.vote:pre", action="stall", stall=2.0))
+    await request_votes(node, times=2)
     assert len(node.sent("vote")) == 1
     assert node.sent("point_reached")[0]["action"] == "stall"
     await trio.sleep(2.1)
@@ -164,14 +171,14 @@ async def test_send_does_not_yield_if_nothing_is_armed(node):
 
 async def test_point_is_armed_while_the_node_runs_and_earlier_times_count(node):
     await node.start()
-    await vote(node)
+    await request_votes(node)
     node.deliver("runner", type="arm", name="voter.decision:post", nth=2, action="crash")
-    await vote(node)
+    await request_votes(node)
     assert node.sent("point_reached")[0]["nth"] == 2
     assert node.host.exit_reason is not None
 
 
 async def test_point_is_reported_if_no_events_are_wanted(node):
-    await node.start(armed=armed("voter.decision:pre", action="report"), events=False)
-    await vote(node)
+    await node.start(armed=arm("voter.decision:pre", action="report"), events=False)
+    await request_votes(node)
     assert node.sent("point_reached")

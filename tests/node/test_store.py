@@ -2,25 +2,36 @@
 
 `node.disk.syncs` has the writes of each completed sync, under keys of the form "role/key".
 
-`node` is a `Bench`: one node, n1, in memory. `node.probe` is its role. `fake_host.py` explains both.
+`node` is the node n1 in memory, and `node.probe` is its role, through which a test makes calls.
 """
 
 import pytest
 import trio
 
 from chaosctl.node.role import Role
+from chaosctl.units import to_ns
 from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time
 
+SYNC_S = 1.0
+"""The duration of a sync on a slow disk, in virtual time."""
+
+
+class OtherProbe(Probe):
+    """A second role on the same node."""
+
 
 @pytest.fixture
 async def node(bench):
-    """A started node on which every sync takes 1 s."""
+    """A started node on which every sync takes SYNC_S."""
     node = bench(probe=Probe)
-    node.disk.latency_s = 1.0
+    node.disk.latency_s = SYNC_S
     await node.start()
     return node
+
+
+# Reads and writes.
 
 
 async def test_put_is_seen_at_once_and_an_absent_key_gives_the_default(node):
@@ -52,10 +63,7 @@ async def test_scan_returns_the_keys_under_a_prefix_in_order(node):
 
 
 async def test_roles_do_not_see_each_others_keys(bench):
-    class Other(Probe):
-        pass
-
-    node = bench(one=Probe, other=Other)
+    node = bench(one=Probe, other=OtherProbe)
     await node.start()
     one, other = Probe.started[-2:]
     one.store.put("key", 1)
@@ -66,6 +74,9 @@ async def test_roles_do_not_see_each_others_keys(bench):
 async def test_database_prefix_is_reserved(node):
     with pytest.raises(ValueError, match="database"):
         node.probe.store.put("db/row/a", 1)
+
+
+# Syncs.
 
 
 async def test_crash_loses_what_was_not_synced_and_nothing_else(node):
@@ -84,16 +95,16 @@ async def test_tuple_is_a_tuple_after_a_restart_too(node):
 
 
 async def test_sync_with_nothing_to_write_returns_at_once(node):
-    began = trio.current_time()
+    start_time = trio.current_time()
     await node.probe.store.sync()
-    assert trio.current_time() == began
+    assert trio.current_time() == start_time
     assert not node.disk.syncs
 
 
 async def test_sync_that_finds_nothing_dirty_waits_for_the_one_in_flight(node, nursery):
     node.probe.store.put("promised", 1)
     nursery.start_soon(node.probe.store.sync)
-    await trio.sleep(0.5)
+    await trio.sleep(SYNC_S / 2)
     await node.probe.store.sync()
     assert len(node.disk.syncs) == 1
 
@@ -102,11 +113,11 @@ async def test_write_made_during_a_sync_belongs_to_the_next(node, nursery):
     store = node.probe.store
     store.put("a", 1)
     nursery.start_soon(store.sync)
-    await trio.sleep(0.5)
+    await trio.sleep(SYNC_S / 2)
     store.put("b", 2)
-    began = trio.current_time()
+    start_time = trio.current_time()
     await store.sync()
-    assert trio.current_time() - began == pytest.approx(1.5)
+    assert trio.current_time() - start_time == pytest.approx(1.5 * SYNC_S)
     assert [sorted(writes) for writes in node.disk.syncs] == [["probe/a"], ["probe/b"]]
 
 
@@ -121,10 +132,7 @@ async def test_waiting_syncs_are_batched(node, nursery):
 
 
 async def test_sync_makes_other_roles_writes_durable_too(bench):
-    class Other(Probe):
-        pass
-
-    node = bench(one=Probe, other=Other)
+    node = bench(one=Probe, other=OtherProbe)
     await node.start()
     one, other = Probe.started[-2:]
     one.store.put("key", 1)
@@ -134,11 +142,14 @@ async def test_sync_makes_other_roles_writes_durable_too(bench):
 
 async def test_timeout_of_the_role_does_not_stop_a_commit(node):
     node.probe.store.put("a", 1)
-    with node.probe.timeout(0.5) as scope:
+    with node.probe.timeout(SYNC_S / 2) as scope:
         await node.probe.store.sync()
     assert scope.cancelled_caught
-    await trio.sleep(1)
+    await trio.sleep(SYNC_S)
     assert len(node.disk.syncs) == 1
+
+
+# Disk faults.
 
 
 @pytest.mark.parametrize("fault", ["fsync_error", "full"])
@@ -152,7 +163,7 @@ async def test_failed_sync_ends_the_node_and_never_returns(node, nursery, fault)
     node.deliver("runner", type="disk", **{fault: True})
     node.probe.store.put("a", 1)
     nursery.start_soon(sync)
-    await trio.sleep(5)
+    await trio.sleep(5 * SYNC_S)
     assert "sync failed" in node.host.exit_reason
     assert "sync failed" in node.sent("problem")[0]["what"]
     assert not continued
@@ -162,20 +173,20 @@ async def test_healed_disk_syncs_again_at_its_old_speed(node):
     node.deliver("runner", type="disk", slow=3.0, full=True)
     node.deliver("runner", type="disk", heal=True)
     node.probe.store.put("a", 1)
-    began = trio.current_time()
+    start_time = trio.current_time()
     await node.probe.store.sync()
-    assert trio.current_time() - began == pytest.approx(1.0)
+    assert trio.current_time() - start_time == pytest.approx(SYNC_S)
 
 
 async def test_disk_experiment_and_fault_latencies_add_up(bench):
     node = bench(probe=Probe)
-    node.disk.latency_s = 1.0
+    node.disk.latency_s = SYNC_S
     await node.start(disk_sync=0.25)
     node.deliver("runner", type="disk", slow=0.5)
     node.probe.store.put("a", 1)
-    began = trio.current_time()
+    start_time = trio.current_time()
     await node.probe.store.sync()
-    assert trio.current_time() - began == pytest.approx(1.75)
+    assert trio.current_time() - start_time == pytest.approx(SYNC_S + 0.25 + 0.5)
 
 
 async def test_lose_tail_drops_the_last_syncs(node):
@@ -186,12 +197,15 @@ async def test_lose_tail_drops_the_last_syncs(node):
     assert node.probe.store.get("n", int) == 0
 
 
+# Reports to the runner, and syncs during the start.
+
+
 async def test_runner_is_told_of_every_completed_sync(node):
     node.probe.store.put("a", 1)
     node.probe.store.put("b", 1)
     await node.probe.store.sync()
-    took = {"duration_ns": 1_000_000_000, "late_ns": 1_000_000_000}  # The configured sync time is 0.
-    assert node.sent("synced") == [{"type": "synced", "writes": 2} | took]
+    sync_ns = to_ns(SYNC_S)  # All of it is late, because the configured sync time is 0.
+    assert node.sent("synced") == [{"type": "synced", "writes": 2, "duration_ns": sync_ns, "late_ns": sync_ns}]
 
 
 async def test_nothing_is_reported_if_no_events_are_wanted(bench):

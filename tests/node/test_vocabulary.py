@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.catalogue import load_pattern
 from chaosctl.events import Event
-from chaosctl.node.dispatch import handled_by
+from chaosctl.node.handlers import handler_names
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
@@ -23,7 +23,7 @@ def messages_of(pattern: str) -> tuple[str, ...]:
 
 @pytest.mark.parametrize("name", PATTERNS)
 def test_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -> None:
-    handled = {tag_of(kind) for role in load_pattern(name).roles.values() for kind in handled_by(role)}
+    handled = {tag_of(kind) for role in load_pattern(name).roles.values() for kind in handler_names(role)}
     assert handled <= set(messages_of(name))
 
 
@@ -51,14 +51,14 @@ class Answer(Message): ...
 class Unused(Message): ...
 
 
-def answer() -> Message:
+def make_answer() -> Message:
     return Answer()
 
 
 class Took(Event, tag="taken"): ...
 
 
-class Answers(Role):
+class Answerer(Role):
     """A role that names messages, events and points in several ways. It is inspected, and never run."""
 
     async def on_ask(self, ask: Ask) -> None:
@@ -66,13 +66,13 @@ class Answers(Role):
         self.emit("was_asked" if ask else "never")
         await self.store.sync("note")
         await self.database.commit_prepared("t1", then=partial(self.emit, "done"))
-        await self.reply(ask, answer())
+        await self.reply(ask, make_answer())
 
 
 def test_messages_include_those_built_by_functions_but_not_unused_ones() -> None:
-    assert message_types((Answers,)) == ("answer", "ask", "error")
+    assert message_types((Answerer,)) == ("answer", "ask", "error")
 
 
 def test_events_and_points_are_those_that_a_role_names() -> None:
-    assert event_names((Answers,)) == ("done", "never", "taken", "was_asked")
-    assert disk_points(Answers) == ("commit-prepared", "note")
+    assert event_names((Answerer,)) == ("done", "never", "taken", "was_asked")
+    assert disk_points(Answerer) == ("commit-prepared", "note")

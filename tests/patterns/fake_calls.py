@@ -7,12 +7,16 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message
+from chaosctl.node.role import MessageT
+
+Call = tuple[Any, ...]
+"""The name of a call, followed by its arguments."""
 
 
 class FakeStore:
     """A store that keeps every write, synced or not. Tests find missing syncs in the log."""
 
-    def __init__(self, log: list[tuple[Any, ...]]) -> None:
+    def __init__(self, log: list[Call]) -> None:
         self.rows: dict[str, bytes] = {}
         self._log = log
 
@@ -50,22 +54,35 @@ class FakeCalls:
         self.options = options
         self.placement = dict.fromkeys(roles, self.nodes)
         self.random = Random(0)
-        self.log: list[tuple[Any, ...]] = []
+        self.log: list[Call] = []
         self.store = FakeStore(self.log)
-        self.database = self.broker = None
+        self.database = None
+        self.broker = None
         self.time = 0.0
 
     @property
     def sent(self) -> list[tuple[str, Message]]:
+        """The destination and body of each sent message."""
         return [(entry[1], entry[2]) for entry in self.log if entry[0] == "send"]
 
     @property
     def replied(self) -> list[Message]:
+        """The body of each reply."""
         return [entry[2] for entry in self.log if entry[0] == "reply"]
+
+    def sent_of_type(self, kind: type[MessageT]) -> list[MessageT]:
+        """Return the sent messages of one class, in order."""
+        return [body for _dest, body in self.sent if isinstance(body, kind)]
+
+    def first_arguments(self, call: str) -> list[Any]:
+        """Return the first argument of each such call: the point of a "sync", or the seconds of a "sleep"."""
+        return [entry[1] for entry in self.log if entry[0] == call]
 
     def position(self, call: str, argument: str) -> int:
         """Return the index of the first such call in `log`, as in `position("sync", "vote")`. Raises ValueError."""
         return [entry[:2] for entry in self.log].index((call, argument))
+
+    # The calls of a role.
 
     async def send(self, dest: str, body: Message) -> None:
         self.log.append(("send", dest, body))

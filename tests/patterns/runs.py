@@ -1,22 +1,60 @@
-"""Faults as TOML, and queries of a finished run, that the tests of several patterns share.
+"""What the tests of whole runs share: overrides that add faults or operations, and queries of a finished run.
 
-A point, such as `n1/role.decision:pre`, is the moment before (`pre`) or after (`post`) a step of a role.
+    run = simulate(ONE_TRANSFER, overrides=[with_faults(crash_at("n1/orchestrator.decision:pre"))])
+
+A *point*, such as `n1/orchestrator.decision:pre`, is the moment before (`pre`) or after (`post`) a step of a role.
 """
 
+import json
+from typing import Any
+
+from chaosctl.history.records import MessageRow
 from tests.conftest import Run
 
+Table = dict[str, Any]
+"""A table of an experiment file, such as one of its `[[faults]]`."""
 
-def crash(point: str, restart_after: str = "30ms") -> str:
+
+# Overrides.
+
+
+def with_faults(*faults: Table) -> str:
+    """Return an override that replaces an experiment's faults."""
+    return f"faults={_as_toml(list(faults))}"
+
+
+def with_script(*steps: Table) -> str:
+    """Return an override that makes clients send exactly these operations."""
+    return f"workload.script={_as_toml(list(steps))}"
+
+
+def crash_at(point: str, restart_after: str = "30ms") -> Table:
     """Return a fault that crashes a node when it reaches `point`."""
-    return f'[[faults]]\nkind = "crash"\nwhen = {{ point = "{point}" }}\nrestart_after = "{restart_after}"\n'
+    return {"kind": "crash", "when": {"point": point}, "restart_after": restart_after}
 
 
-def stall(point: str, duration: str) -> str:
+def stall_at(point: str, duration: str) -> Table:
     """Return a fault that blocks the task that reaches `point`."""
-    return f'[[faults]]\nkind = "stall"\nwhen = {{ point = "{point}" }}\nduration = "{duration}"\n'
+    return {"kind": "stall", "when": {"point": point}, "duration": duration}
 
 
-def sent_messages(run: Run) -> list:
+def transfer(amount: int, source: str = "a0", dest: str = "a1", at: str = "200ms", **fields: str) -> Table:
+    """Return a step of a script that asks n1 for a transfer."""
+    return {"at": at, "node": "n1", "f": "transfer", "value": {"from": source, "to": dest, "amount": amount, **fields}}
+
+
+def _as_toml(value: object) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key} = {_as_toml(item)}" for key, item in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(_as_toml(item) for item in value) + "]"
+    return json.dumps(value)  # JSON and TOML write strings, numbers and booleans alike.
+
+
+# Queries.
+
+
+def sent_messages(run: Run) -> list[MessageRow]:
     """Return one row per message, from the moment it was sent."""
     return [row for row in run.finished.recording.messages() if row.status == "sent"]
 

@@ -11,15 +11,15 @@ class Deductions:
 
     async def try_(self, transaction, wanted):
         for account, change in sorted(wanted.items()):
-            await accounts.change(transaction, account, min(change, 0))
+            await accounts.add_to_balance(transaction, account, min(change, 0))
 
     async def confirm(self, transaction, wanted):
         for account, change in sorted(wanted.items()):
-            await accounts.change(transaction, account, max(change, 0))
+            await accounts.add_to_balance(transaction, account, max(change, 0))
 
     async def cancel(self, transaction, wanted):
         for account, change in sorted(wanted.items()):
-            await accounts.change(transaction, account, -min(change, 0))
+            await accounts.add_to_balance(transaction, account, -min(change, 0))
 
 
 class Deducting(ResourceManager):

@@ -1,8 +1,6 @@
 """Every broken variant overrides one step, and has an experiment that it fails.
 
 A broken variant is a subclass of a role with a planted bug. Its `violates` names the check that must catch it.
-The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
-tests/experiments/.
 """
 
 import inspect
@@ -25,7 +23,7 @@ class ExpectedFailure(NamedTuple):
     violates: list[str]
 
 
-def expected_failures() -> dict[tuple[str, str], ExpectedFailure]:
+def read_expected_failures() -> dict[tuple[str, str], ExpectedFailure]:
     """Map each (pattern, variant) to its experiment and the checks that must fail there."""
     failures = {}
     for name in sorted(EXPERIMENTS):
@@ -36,15 +34,15 @@ def expected_failures() -> dict[tuple[str, str], ExpectedFailure]:
     return failures
 
 
-EXPECTED_FAILURES = expected_failures()
+EXPECTED_FAILURES = read_expected_failures()
 
 
 @pytest.mark.parametrize(("pattern", "variant"), VARIANTS)
 def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     broken = load_pattern(pattern).broken[variant]
-    correct = next(role for role in load_pattern(pattern).roles.values() if issubclass(broken, role))
+    correct_role = next(role for role in load_pattern(pattern).roles.values() if issubclass(broken, role))
     [step] = [name for name, member in vars(broken).items() if inspect.isfunction(member)]
-    assert hasattr(correct, step)
+    assert hasattr(correct_role, step)
     assert not hasattr(Role, step), "the step must belong to the protocol, not to the runtime"
 
     assert broken.violates in CHECKS

@@ -2,10 +2,11 @@
 
 A member's rank is its number, so n5 outranks all others. `Alive` is the coordinator's heartbeat.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
+
+from collections import Counter
+from typing import NamedTuple
 
 import pytest
 
@@ -46,13 +47,19 @@ duration = "{pause_ms}ms"
 """
 
 
-def election_message_counts(run, until_ns: int) -> list[int]:
-    """Count the election, answer and coordinator messages sent until `until_ns`."""
-    sent = [row for row in sent_messages(run) if row.time <= until_ns]
-    return [sum(row.type == kind for row in sent) for kind in ("election", "answer", "coordinator")]
+class MessageCounts(NamedTuple):
+    elections: int
+    answers: int
+    announcements: int
 
 
-async def member(name: str = "n5", nodes: list[str] = NODES, **options) -> tuple[Member, FakeCalls]:
+def election_message_counts(run, until_ns: int) -> MessageCounts:
+    """Count the messages of elections that were sent until `until_ns`."""
+    counts = Counter(row.type for row in sent_messages(run) if row.time <= until_ns)
+    return MessageCounts(counts["election"], counts["answer"], counts["coordinator"])
+
+
+async def start_member(name: str = "n5", nodes: list[str] = NODES, **options) -> tuple[Member, FakeCalls]:
     """Return a started member and its fake node, with an empty log."""
     calls = FakeCalls(name, nodes, BullyOptions(**options), ["member"])
     role = Member(calls)
@@ -61,17 +68,20 @@ async def member(name: str = "n5", nodes: list[str] = NODES, **options) -> tuple
     return role, calls
 
 
-async def coordinator(name: str = "n5", **options) -> tuple[Member, FakeCalls]:
+async def start_coordinator(name: str = "n5", **options) -> tuple[Member, FakeCalls]:
     """Return a member that has won an election, because nobody answered it."""
-    role, calls = await member(name, **options)
+    role, calls = await start_member(name, **options)
     await role.start_election()
     calls.log.clear()
     return role, calls
 
 
+# One member.
+
+
 @pytest.mark.trio
 async def test_member_asks_only_higher_ranks():
-    role, calls = await member("n3")
+    role, calls = await start_member("n3")
     await role.start_election()
     asked = [dest for dest, body in calls.sent if isinstance(body, Election)]
     assert asked == ["n4", "n5"]
@@ -79,7 +89,7 @@ async def test_member_asks_only_higher_ranks():
 
 @pytest.mark.trio
 async def test_winner_syncs_its_term_before_announcing_to_lower_ranks():
-    role, calls = await member("n3")
+    role, calls = await start_member("n3")
     await role.start_election()
     assert [dest for dest, body in calls.sent if isinstance(body, Coordinator)] == ["n1", "n2"]
     assert calls.position("put", "term") < calls.position("sync", "announce") < calls.position("send", "n1")
@@ -87,18 +97,18 @@ async def test_winner_syncs_its_term_before_announcing_to_lower_ranks():
 
 @pytest.mark.trio
 async def test_member_that_was_answered_does_not_announce_itself():
-    role, calls = await member("n3")
+    role, calls = await start_member("n3")
     calls.sleep = lambda _: role.on_answer(Answer(src="n4", attempt=role.attempt))
     await role.start_election()
-    assert not [body for _, body in calls.sent if isinstance(body, Coordinator)]
+    assert not calls.sent_of_type(Coordinator)
 
 
 @pytest.mark.trio
 async def test_answer_to_an_older_election_is_ignored():
-    role, calls = await member("n3")
+    role, calls = await start_member("n3")
     calls.sleep = lambda _: role.on_answer(Answer(src="n4", attempt=role.attempt - 1))
     await role.start_election()
-    assert [body for _, body in calls.sent if isinstance(body, Coordinator)]
+    assert calls.sent_of_type(Coordinator)
 
 
 @pytest.mark.trio
@@ -106,7 +116,7 @@ async def test_terms_are_unique_and_increasing():
     terms = []
     for name in NODES:
         for seen in (0, 3, 12):
-            role, _calls = await member(name)
+            role, _calls = await start_member(name)
             await role.adopt_term(seen)
             await role.become_coordinator()
             assert role.term > seen
@@ -116,7 +126,7 @@ async def test_terms_are_unique_and_increasing():
 
 @pytest.mark.trio
 async def test_announcement_of_an_older_term_is_not_obeyed():
-    role, _calls = await member("n1")
+    role, _calls = await start_member("n1")
     await role.on_coordinator(Coordinator(src="n3", term=12))
     await role.on_coordinator(Coordinator(src="n5", term=9))
     assert role.coordinator == "n3"
@@ -124,7 +134,7 @@ async def test_announcement_of_an_older_term_is_not_obeyed():
 
 @pytest.mark.trio
 async def test_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
-    role, calls = await member("n1")
+    role, calls = await start_member("n1")
     await role.on_alive(Alive(src="n5", term=9, round=4))
     assert calls.replied == [AliveAck(term=9, round=4)]
     assert calls.position("put", "term") < calls.position("sync", "term") < calls.position("reply", "n5")
@@ -132,7 +142,7 @@ async def test_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
 
 @pytest.mark.trio
 async def test_stale_heartbeat_confirms_no_round():
-    role, calls = await member("n1")
+    role, calls = await start_member("n1")
     await role.on_alive(Alive(src="n5", term=14, round=1))
     await role.on_alive(Alive(src="n5", term=9, round=16))
     assert calls.replied[-1] == AliveAck(term=14, round=0)
@@ -140,20 +150,20 @@ async def test_stale_heartbeat_confirms_no_round():
 
 @pytest.mark.trio
 async def test_member_remembers_its_term_after_a_restart():
-    role, calls = await member("n1")
+    role, calls = await start_member("n1")
     await role.on_alive(Alive(src="n5", term=9, round=1))
     restarted = Member(calls)
     await restarted.start()
     await restarted.on_alive(Alive(src="n3", term=7, round=1))
-    assert (restarted.coordinator, calls.replied[-1]) == ("", AliveAck(term=9, round=0))
+    assert (restarted.coordinator, calls.replied[-1]) == (None, AliveAck(term=9, round=0))
 
 
 @pytest.mark.trio
 async def test_reelected_coordinator_syncs_before_its_heartbeat():
-    role, calls = await coordinator("n5")
+    role, calls = await start_coordinator("n5")
 
     async def beat_meanwhile(_point: str) -> None:
-        assert role.coordinator == ""  # Else watch() would send a heartbeat of the new term.
+        assert role.coordinator is None  # Else watch() would send a heartbeat of the new term.
 
     calls.store.sync = beat_meanwhile
     await role.become_coordinator()
@@ -162,7 +172,7 @@ async def test_reelected_coordinator_syncs_before_its_heartbeat():
 
 @pytest.mark.trio
 async def test_newer_term_during_announcement_stops_heartbeats():
-    role, calls = await member("n5")
+    role, calls = await start_member("n5")
     sent = []
 
     async def send(_dest: str, body: object) -> None:
@@ -176,17 +186,17 @@ async def test_newer_term_during_announcement_stops_heartbeats():
 
 @pytest.mark.trio
 async def test_coordinator_serves_once_a_majority_of_all_members_answers_it():
-    role, _calls = await coordinator("n5")
+    role, _calls = await start_coordinator("n5")
     await role.on_alive_ack(AliveAck(src="n4", term=role.term, round=1))
     await role.on_alive_ack(AliveAck(src="n4", term=role.term, round=1))
-    assert not role.serving
+    assert not role.is_serving
     await role.on_alive_ack(AliveAck(src="n1", term=role.term, round=1))
-    assert role.serving
+    assert role.is_serving
 
 
 @pytest.mark.trio
 async def test_question_is_answered_only_by_a_round_begun_after_it():
-    role, calls = await coordinator("n5")
+    role, calls = await start_coordinator("n5")
     for other in ("n1", "n2"):
         await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
     await role.on_who_leads(WhoLeads(src="c1"))
@@ -199,13 +209,13 @@ async def test_question_is_answered_only_by_a_round_begun_after_it():
 
 @pytest.mark.trio
 async def test_coordinator_without_a_majority_refuses_waiting_clients():
-    role, calls = await coordinator("n5")
+    role, calls = await start_coordinator("n5")
     for other in ("n1", "n2"):
         await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
     await role.on_who_leads(WhoLeads(src="c1"))
-    await role.suspect()
+    await role.handle_silence()
     assert [reply.code for reply in calls.replied] == [ErrorCode.TEMPORARILY_UNAVAILABLE]
-    assert not role.serving
+    assert not role.is_serving
 
 
 @pytest.mark.trio
@@ -220,40 +230,43 @@ async def test_coordinator_without_a_majority_refuses_waiting_clients():
     ],
 )
 async def test_half_of_the_members_is_enough_only_with_the_tie_breaker(members, tie_breaker, is_enough):
-    role, _calls = await member("n4", NODES[:4], tie_breaker=tie_breaker)
-    assert role.is_enough(members) is is_enough
+    role, _calls = await start_member("n4", NODES[:4], tie_breaker=tie_breaker)
+    assert role.is_quorum(members) is is_enough
 
 
 @pytest.mark.trio
 async def test_without_the_rule_a_coordinator_serves_alone():
-    role, calls = await coordinator("n5", rule="none")
-    assert role.serving
+    role, calls = await start_coordinator("n5", rule="none")
+    assert role.is_serving
     await role.on_who_leads(WhoLeads(src="c1"))
     assert calls.replied == [WhoLeadsOk(leader="n5", term=role.term)]
+
+
+# Whole runs.
 
 
 @pytest.mark.parametrize("nodes", [3, 5, 8])
 def test_worst_case_message_count_matches_the_paper(nodes, simulate):
     run = simulate(one_election(nodes), seed=1)
     elected_ns = min(row.time for row in run.finished.recording.events if row.event == "became_leader")
-    n = nodes
-    assert election_message_counts(run, elected_ns) == [
-        n * (n - 1) // 2,
-        (n - 1) * (n - 2) // 2,
-        n - 2,
-    ]  # Including those to node n.
+    elections = nodes * (nodes - 1) // 2  # Each node asks all higher ones, including the one that crashed.
+    answers = (nodes - 1) * (nodes - 2) // 2
+    assert election_message_counts(run, elected_ns) == MessageCounts(elections, answers, announcements=nodes - 2)
 
 
 def test_simultaneous_elections_end_with_the_first_announcement(simulate):
-    late = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'
-    run = simulate("bully/no-fault", seed=1, overrides=[late])  # A later question would start a new election.
+    # All questions arrive before n5's announcement. A later one would start a new election.
+    slow_links_from_n5 = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'
+    run = simulate("bully/no-fault", seed=1, overrides=[slow_links_from_n5])
     n = 5
     asked = n * (n - 1) // 2  # Each node asks all higher nodes, and gets an answer from each.
     announced = 2 * (n - 1)  # The highest node announces itself to all, and again to each node that asks.
-    assert election_message_counts(run, run.finished.recording.info.load_end_ns) == [asked, asked, announced]
+    assert election_message_counts(run, run.finished.recording.info.load_end_ns) == MessageCounts(
+        asked, asked, announced
+    )
 
 
 def test_best_case_takes_n_minus_1_messages(simulate):
     run = simulate(one_election(5, caller=4, pause_ms=600), seed=1)
     during_pause_ns = 500_000_000
-    assert election_message_counts(run, during_pause_ns) == [1, 0, 3]
+    assert election_message_counts(run, during_pause_ns) == MessageCounts(elections=1, answers=0, announcements=3)

@@ -1,11 +1,9 @@
 """Failure detectors: each rule, the monitor, and the metrics against Chen's closed form.
 
-chaosctl/patterns/failure_detector.py explains the rules. Times are in seconds. `heard(now, number)` reports a
-heartbeat, and the node is suspected after `fresh_until`. A mistake is a suspicion of a running node.
+chaosctl/patterns/failure_detector.py explains the rules. Times are in seconds. `record_heartbeat(now, number)` reports
+a heartbeat, and the node is suspected after `fresh_until`. A mistake is a suspicion of a running node.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import math
@@ -26,37 +24,45 @@ from chaosctl.patterns.failure_detector import (
 from tests.patterns.fake_calls import FakeCalls
 
 
-def test_fixed_timeout_counts_from_when_the_last_heartbeat_came():
-    detector = FixedTimeout(0.25, now=1.0)
-    assert detector.fresh_until == 1.25
-    detector.heard(1.1, 7)
-    assert detector.fresh_until == 1.35
-
-
-def test_nfd_s_counts_from_the_scheduled_send_time():
-    detector = NfdS(0.1, 0.05, now=0.0)
-    detector.heard(0.19, 1)
-    assert detector.fresh_until == pytest.approx(0.25)
-    detector.heard(0.31, 3)
-    detector.heard(0.32, 2)  # An older heartbeat changes nothing.
-    assert detector.fresh_until == pytest.approx(0.45)
-
-
 def phi_after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
     """Return a detector that has heard heartbeats at these intervals."""
     now = 0.0
     detector = PhiAccrual(threshold, 0.1, now=now)
     for gap in gaps:
         now += gap
-        detector.heard(now)
+        detector.record_heartbeat(now)
     return detector
+
+
+def make_monitor(calls: FakeCalls) -> Monitor:
+    calls.placement = {"monitor": ("n1",), "watched": ("n1", "n2", "n3")}
+    return Monitor(calls)
+
+
+# The detectors and the monitor.
+
+
+def test_fixed_timeout_counts_from_when_the_last_heartbeat_came():
+    detector = FixedTimeout(0.25, now=1.0)
+    assert detector.fresh_until == 1.25
+    detector.record_heartbeat(1.1, 7)
+    assert detector.fresh_until == 1.35
+
+
+def test_nfd_s_counts_from_the_scheduled_send_time():
+    detector = NfdS(0.1, 0.05, now=0.0)
+    detector.record_heartbeat(0.19, 1)
+    assert detector.fresh_until == pytest.approx(0.25)
+    detector.record_heartbeat(0.31, 3)
+    detector.record_heartbeat(0.32, 2)  # An older heartbeat changes nothing.
+    assert detector.fresh_until == pytest.approx(0.45)
 
 
 def test_phi_accrual_timeout_matches_its_threshold():
     detector = phi_after([0.08, 0.12] * 100, threshold=3.0)
     mean_gap_s = 0.1
     standard_deviation_s = 0.02
-    z_score = (detector.fresh_until - detector.last - mean_gap_s) / standard_deviation_s
+    z_score = (detector.fresh_until - detector.last_heartbeat_at - mean_gap_s) / standard_deviation_s
     chance_of_a_longer_gap = 0.5 * math.erfc(z_score / math.sqrt(2))
     assert chance_of_a_longer_gap == pytest.approx(1e-3, rel=1e-6)  # 10 ** -threshold
 
@@ -66,25 +72,24 @@ def test_phi_accrual_waits_longer_for_irregular_heartbeats():
     assert 0.1 < even.timeout() < uneven.timeout() / 2
 
 
+def test_the_heartbeat_that_starts_phi_accrual_is_no_gap_of_zero():
+    assert phi_after([0.0]).timeout() == phi_after([]).timeout()
+
+
 def test_outage_does_not_inflate_the_phi_accrual_timeout():
     assert phi_after([0.1] * 150 + [60.0, 0.1]).timeout() < 2 * phi_after([0.1] * 152).timeout()
-
-
-def monitor(calls: FakeCalls) -> Monitor:
-    calls.placement = {"monitor": ("n1",), "watched": ("n1", "n2", "n3")}
-    return Monitor(calls)
 
 
 @pytest.mark.trio
 async def test_monitor_suspects_a_silent_node_until_its_next_heartbeat():
     calls = FakeCalls("n1", ["n1", "n2", "n3"], NfdOptions(), [])
-    role = monitor(calls)
+    role = make_monitor(calls)
     await role.start()
     calls.time = 0.2
     await role.on_heartbeat(Heartbeat(src="n2", number=10))
     calls.time = 0.3
     for suspicion in role.suspicions.values():
-        suspicion.is_raised()
+        suspicion.is_suspected()
     await role.on_suspects(Suspects(src="c1"))
     await role.on_heartbeat(Heartbeat(src="n3", number=15))
     await role.on_suspects(Suspects(src="c1"))
@@ -92,7 +97,9 @@ async def test_monitor_suspects_a_silent_node_until_its_next_heartbeat():
 
 
 def test_nfd_s_metrics_match_the_closed_form():
-    measured, formula = simulated(0.05, heartbeats=3_000), closed_form(0.05)  # About 160 mistakes.
+    shift_s = 0.05
+    measured = simulated(shift_s, heartbeats=3_000)  # About 160 mistakes.
+    formula = closed_form(shift_s)
     assert measured.recurrence_s == pytest.approx(formula.recurrence_s, rel=0.2)
     assert measured.duration_s == pytest.approx(formula.duration_s, rel=0.1)
     share_wrong = measured.duration_s / measured.recurrence_s
@@ -101,9 +108,18 @@ def test_nfd_s_metrics_match_the_closed_form():
 
 def test_closed_form_matches_a_hand_calculation():
     formula = closed_form(0.15)  # A mistake begins where two of two heartbeats are missing.
-    missing = 0.05 + 0.95 * math.exp(-5)
-    begins = (1 - 0.05 - 0.95 * math.exp(-25)) * missing * (0.05 + 0.95 * math.exp(-15))
-    assert formula.recurrence_s == pytest.approx(0.1 / begins, rel=1e-3)
+    interval_s = 0.1
+    loss = 0.05
+
+    def chance_of_missing(mean_delays: float) -> float:
+        """Return the chance that a heartbeat is lost, or takes longer than this multiple of the mean delay."""
+        return loss + (1 - loss) * math.exp(-mean_delays)
+
+    chance_of_mistake = (1 - chance_of_missing(25)) * chance_of_missing(5) * chance_of_missing(15)
+    assert formula.recurrence_s == pytest.approx(interval_s / chance_of_mistake, rel=1e-3)
+
+
+# Whole runs.
 
 
 def test_detection_time_is_within_its_bound(simulate):
@@ -120,11 +136,11 @@ def test_detection_time_is_within_its_bound(simulate):
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["bully", "ring"])
 def test_election_uses_the_configured_detector(pattern, simulate):
-    took = {}
+    detect_times = {}
     for detector in ("fixed", "phi-accrual"):
         overrides = [f"system.options.detector='{detector}'"]
         run = simulate(f"{pattern}/leader-crash", seed=1, overrides=overrides)
         assert run.verdict == "pass"
         assert run.events("suspected")
-        took[detector] = run.metric("detect-time")
-    assert took["phi-accrual"] < took["fixed"]  # Regular heartbeats give phi accrual a short timeout.
+        detect_times[detector] = run.metric("detect-time")
+    assert detect_times["phi-accrual"] < detect_times["fixed"]  # Regular heartbeats give phi accrual a short timeout.

@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.search.schedules import AT_POINT, TO_MESSAGE, Attempt, Place, PlacedFault, try_schedule
+from chaosctl.search.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, FaultSite, PlacedFault, ScheduleJob, try_schedule
 from tests.conftest import text_of
 
-PAGE = Path(__file__).with_name("fault-matrix.md")
-ROW = re.compile(r"\| (?P<id>\w\d\d) \| [^|]+ \| (?P<cases>[^|]+) \| [^|]+ \|")
+MATRIX_PAGE = Path(__file__).with_name("fault-matrix.md")
+ROW_SYNTAX = re.compile(r"\| (?P<id>\w\d\d) \| [^|]+ \| (?P<cases>[^|]+) \| [^|]+ \|")
 IN_BACKTICKS = re.compile(r"`([^`]+)`")
 
 ROW_COUNTS = {"x": 23, "m": 18, "t": 19, "o": 13, "s": 10}
@@ -33,20 +33,22 @@ class Row(NamedTuple):
 
 
 def read_rows() -> list[Row]:
-    _introduction, *sections = PAGE.read_text(encoding="utf-8").split("\n## ")
+    _introduction, *sections = MATRIX_PAGE.read_text(encoding="utf-8").split("\n## ")
     rows = []
     for section in sections:
         pattern = section.splitlines()[0].strip()
-        for match in ROW.finditer(section):
+        for match in ROW_SYNTAX.finditer(section):
             unescaped = match["cases"].replace("\\", "")
             rows.append(Row(match["id"], pattern, unescaped))
     return rows
 
 
 ROWS = read_rows()
-ALL_CASES = [(row.id, row.pattern, case) for row in ROWS for case in row.cases]
-EXPERIMENT_CASES = [(row_id, pattern, case) for row_id, pattern, case in ALL_CASES if " " not in case]
-SCHEDULE_CASES = [(row_id, pattern, case) for row_id, pattern, case in ALL_CASES if " " in case]
+
+
+def cases_of_all_rows(*, schedules: bool) -> list[tuple[str, str, str]]:
+    """Return the row ID, pattern and text of each schedule, or else of each experiment. Only schedules have spaces."""
+    return [(row.id, row.pattern, case) for row in ROWS for case in row.cases if (" " in case) == schedules]
 
 
 def test_every_id_has_a_row():
@@ -61,30 +63,30 @@ def test_every_row_has_a_case_or_a_reason():
         assert row.cases or row.coverage.startswith("none: "), row.id
 
 
-@pytest.mark.parametrize(("row_id", "pattern", "case"), EXPERIMENT_CASES)
+@pytest.mark.parametrize(("row_id", "pattern", "case"), cases_of_all_rows(schedules=False))
 def test_listed_experiment_uses_its_pattern(row_id, pattern, case):
     text = text_of(case)
     assert f'pattern = "{pattern}"' in text, row_id
 
 
-@pytest.mark.parametrize(("row_id", "pattern", "case"), SCHEDULE_CASES)
+@pytest.mark.parametrize(("row_id", "pattern", "case"), cases_of_all_rows(schedules=True))
 def test_schedule_of_the_matrix_happens_and_passes(row_id, pattern, case):
     experiment = "explore-refused" if case.startswith("refused ") else "explore"
     action, _, place = case.removeprefix("refused ").partition(" ")
-    assert action in (*AT_POINT, *TO_MESSAGE), row_id
+    assert action in (*POINT_ACTIONS, *MESSAGE_ACTIONS), row_id
 
     text = text_of(f"{pattern}/{experiment}")
     schedule = (PlacedFault(place_of(place), action),)
-    outcome = try_schedule(Attempt(text, 1, schedule))
+    outcome = try_schedule(ScheduleJob(text, seed=1, schedule=schedule))
     assert (outcome.verdict, outcome.missed) == ("pass", False), f"{row_id}: {case}: {outcome.why}"
 
 
-def place_of(text: str) -> Place:
+def place_of(text: str) -> FaultSite:
     """Parse a point (`n1/role.point:pre#1`) or a message (`prepare n1->n2#1`)."""
     site, _, nth = text.rpartition("#")
     if " " in site:
         name, _, ends = site.partition(" ")
         node, _, dest = ends.partition("->")
-        return Place(node, name, dest, int(nth))
+        return FaultSite(node, name, dest, int(nth))
     node, _, name = site.partition("/")
-    return Place(node, name, "", int(nth))
+    return FaultSite(node, name, "", int(nth))

@@ -1,11 +1,9 @@
 """Fencing tokens: the executor, the resource, and both under each election.
 
 The leader's executor writes to a shared resource, with its term as a token. The resource refuses tokens older
-than one it has seen. Error code 11 is "temporarily unavailable".
+than one it has seen.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import pytest
@@ -19,6 +17,8 @@ pytestmark = pytest.mark.thorough
 
 NODES = ["n1", "n2", "n3", "n4", "n5", "n6"]
 ELECTIONS = ("bully", "ring", "raft-election", "lease")
+UNAVAILABLE = f"^{ErrorCode.TEMPORARILY_UNAVAILABLE.value}:"
+"""Matches the text of an RpcError with this code."""
 
 
 class ExecutorCalls(FakeCalls):
@@ -43,6 +43,9 @@ async def start_role(kind: type, name: str = "n1") -> tuple:
     return role, calls
 
 
+# The executor and the resource.
+
+
 @pytest.mark.trio
 async def test_executor_uses_the_local_term_as_its_token():
     role, calls = await start_role(Executor)
@@ -59,7 +62,7 @@ async def test_follower_forwards_work_at_most_once():
     calls.answer_with({("n1", WhoLeads): RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, leader="n5"), ("n5", Work): done})
     await role.on_work(Work(src="c1"))
     assert calls.replied == [done]
-    with pytest.raises(RpcError, match="11"):
+    with pytest.raises(RpcError, match=UNAVAILABLE):
         await role.on_work(Work(src="n2", forwarded=True))
 
 
@@ -67,7 +70,7 @@ async def test_follower_forwards_work_at_most_once():
 async def test_executor_writes_nothing_if_the_leader_query_times_out():
     role, calls = await start_role(Executor)
     calls.answer_with({("n1", WhoLeads): RpcError(ErrorCode.TIMEOUT, "timeout")})
-    with pytest.raises(RpcError, match="11"):
+    with pytest.raises(RpcError, match=UNAVAILABLE):
         await role.on_work(Work(src="c1"))
     assert not [entry for entry in calls.log if isinstance(entry[2], Write)]
 
@@ -85,9 +88,12 @@ async def test_resource_refuses_old_tokens_across_restarts():
 
 
 def test_resource_can_be_placed_apart():
-    placed = BULLY.place(NODES, {"resource": ["n6"]})
-    assert placed == {"member": NODES[:5], "executor": NODES[:5], "resource": ["n6"]}
+    placement = BULLY.place(NODES, {"resource": ["n6"]})
+    assert placement == {"member": NODES[:5], "executor": NODES[:5], "resource": ["n6"]}
     assert BULLY.place(NODES, {})["member"] == NODES
+
+
+# Whole runs.
 
 
 @pytest.mark.parametrize("pattern", ELECTIONS)

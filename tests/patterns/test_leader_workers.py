@@ -1,31 +1,51 @@
 """What a leader, its standby and its workers cost and promise, in whole runs.
 
-A hot standby gets each change from the leader. A cold one starts from a checkpoint. The `simulate` fixture
-(tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or tests/experiments/.
+A hot standby gets each change from the leader. A cold one starts from a checkpoint.
 """
 
 from collections import Counter
 
 import pytest
 
-from chaosctl.history.calls import answered
+from chaosctl.history.calls import successful_calls
+from chaosctl.units import to_ns
 from tests.patterns.runs import sent_messages
 
-DURATION_NS = 1_100_000_000  # The duration of ONE_TASK.
-ONE_TASK = """name = "one-task"
+DURATION_NS = to_ns(1.1)  # The duration of ONE_TASK.
+ONE_TASK = """
+name = "one-task"
 duration = "1100ms"
 grace = "1ms"
 seed = 1
 [system]
 pattern = "leader-workers"
 nodes = 4
-options = { heartbeat = "400ms", suspect = "900ms", retry = "400ms", standby = "STANDBY" }
+options = { heartbeat = "400ms", suspect = "900ms", retry = "400ms" }
 [network]
 latency = { distribution = "uniform", min = "1ms", max = "3ms" }
 [workload]
 clients = 1
 script = [{ at = "900ms", node = "n4", f = "task", value = 1 }]
 """
+
+TWO_TASKS_AND_A_CRASH = """
+name = "two-tasks"
+duration = "2s"
+seed = 1
+faults = [{ kind = "crash", target = "n1", at = "1s" }]
+[system]
+pattern = "leader-workers"
+nodes = 4
+options = { suspect = "250ms", start_cost = "300ms", load_rate = 10 }
+[workload]
+clients = 2
+script = [
+  { at = "600ms", node = "n4", f = "task", value = 1 },
+  { at = "600ms", node = "n4", f = "task", value = 2 },
+]
+"""
+SUSPECT_S = 0.25
+COLD_STARTUP_S = 0.3 + 2 / 10  # `start_cost`, and two tasks at the `load_rate`.
 
 TASK_MESSAGES = {"submit", "accept", "assign", "done", "release", "append", "append_ok", "submit_ok"}
 
@@ -36,7 +56,7 @@ TASK_MESSAGES = {"submit", "accept", "assign", "done", "release", "append", "app
     ids=["none", "hot", "cold"],
 )
 def test_message_count_of_one_task(standby, appends, released, simulate):
-    run = simulate(ONE_TASK.replace("STANDBY", standby))
+    run = simulate(ONE_TASK, overrides=[f'system.options.standby="{standby}"'])
     rows = [row for row in sent_messages(run) if row.time < DURATION_NS]
     assert Counter(row.type for row in rows if row.type in TASK_MESSAGES) == Counter(
         submit=1,  # Client to arbiter.
@@ -62,22 +82,10 @@ def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
     assert [run.metric("lost-writes") for run in runs.values()] == [0, 0, 0]
 
 
-@pytest.mark.parametrize(("standby", "startup_s"), [("hot", 0), ("cold", 0.3 + 2 * 0.1)])  # start_cost + 2 / load_rate
+@pytest.mark.parametrize(("standby", "startup_s"), [("hot", 0), ("cold", COLD_STARTUP_S)])
 def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, startup_s, simulate):
-    two_tasks = ", ".join(f'{{ at = "600ms", node = "n4", f = "task", value = {task} }}' for task in (1, 2))
-    run = simulate(
-        f"""name = "two-tasks"
-        duration = "2s"
-        workload = {{ clients = 2, script = [{two_tasks}] }}
-        faults = [{{ kind = "crash", target = "n1", at = "1s" }}]
-        [system]
-        pattern = "leader-workers"
-        nodes = 4
-        options = {{ standby = "{standby}", suspect = "250ms", start_cost = "300ms", load_rate = 10 }}
-    """,
-        seed=1,
-    )
-    assert run.metric("takeover-time") == pytest.approx(0.25 + startup_s, abs=0.05)
+    run = simulate(TWO_TASKS_AND_A_CRASH, overrides=[f'system.options.standby="{standby}"'])
+    assert run.metric("takeover-time") == pytest.approx(SUSPECT_S + startup_s, abs=0.05)
 
 
 @pytest.mark.conformance
@@ -86,5 +94,6 @@ def test_batching_lifts_the_leaders_throughput_limit(simulate, batch, tasks_per_
     workers = ["system.nodes=18", "system.options.work=80ms"]  # 16 workers: 200 tasks a second at most.
     leader = ["system.options.assign_cost=10ms", f"system.options.batch={batch}"]  # 100 assignments a second.
     run = simulate("leader-workers/bottleneck", overrides=["duration=3s", *workers, *leader])
-    after_warm_up = [task for task in answered(run.finished.recording, "task") if 1e9 <= task.ended_ns < 3e9]
+    tasks = successful_calls(run.finished.recording, "task")
+    after_warm_up = [task for task in tasks if to_ns(1) <= task.ended_ns < to_ns(3)]
     assert len(after_warm_up) / 2 == pytest.approx(tasks_per_s, rel=0.05)

@@ -3,9 +3,7 @@
 A holder leads while a majority of the five grantors have granted its token. `asked` is the token that it last
 asked for. A grantor's `lease` is (token, holder).
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import pytest
@@ -16,7 +14,8 @@ from chaosctl.patterns.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseO
 from tests.patterns.fake_calls import FakeCalls, FakeStore
 from tests.patterns.runs import sent_messages
 
-LEASE_S, DRIFT = 0.4, 0.1  # The default options.
+LEASE_S = 0.4  # Both are the defaults of their options.
+DRIFT = 0.1
 GRANTOR_WAITS_S = LEASE_S * (1 + DRIFT)
 HOLDER_LEADS_S = LEASE_S * (1 - DRIFT)
 NODES = ["n1", "n2", "n3", "n4", "n5", "n6"]
@@ -31,15 +30,18 @@ async def start_role(kind: type, name: str = "n1") -> tuple:
     return role, calls
 
 
-async def holding() -> tuple[Holder, FakeCalls]:
+async def start_leading_holder() -> tuple[Holder, FakeCalls]:
     """Return a holder that got the lease at time 0, and its fake node with an empty log."""
     role, calls = await start_role(Holder)
-    await role.ask()
+    await role.request_lease()
     for grantor in ("n1", "n2", "n3"):
-        await role.on_granted(Granted(src=grantor, token=role.asked))
-    assert role.leading
+        await role.on_granted(Granted(src=grantor, token=role.requested_token))
+    assert role.is_leading
     calls.log.clear()
     return role, calls
+
+
+# Single roles.
 
 
 @pytest.mark.trio
@@ -65,10 +67,10 @@ async def test_expiry_of_an_old_grant_keeps_its_renewal():
     await role.on_ask(Ask(src="n2", token=11))
     await role.expire(6)
     await role.on_release(Release(src="n2", token=6))
-    assert role.lease == (11, "n2")
+    assert role.grant == (11, "n2")
     await role.expire(11)
-    assert role.lease == (0, "")
-    assert [entry[1] for entry in calls.log if entry[0] == "sleep"] == [pytest.approx(GRANTOR_WAITS_S)] * 2
+    assert role.grant is None
+    assert calls.first_arguments("sleep") == [pytest.approx(GRANTOR_WAITS_S)] * 2
 
 
 @pytest.mark.trio
@@ -79,7 +81,7 @@ async def test_restarted_grantor_refuses_until_old_grants_expire():
     await restarted.start()
     await restarted.on_ask(Ask(src="n3", token=12))
     assert calls.replied[-1] == Refused(asked=12, token=6, holder="")
-    await restarted.end_silence()
+    await restarted.end_recovery()
     await restarted.on_ask(Ask(src="n3", token=12))
     assert calls.replied[-1] == Granted(token=12)
 
@@ -87,12 +89,17 @@ async def test_restarted_grantor_refuses_until_old_grants_expire():
 @pytest.mark.trio
 async def test_holder_needs_a_majority_of_distinct_grantors_for_one_token():
     role, _calls = await start_role(Holder)
-    await role.ask()
-    for grantor, token in (("n1", role.asked), ("n1", role.asked), ("n2", role.asked), ("n3", role.asked - 5)):
+    await role.request_lease()
+    for grantor, token in (
+        ("n1", role.requested_token),
+        ("n1", role.requested_token),
+        ("n2", role.requested_token),
+        ("n3", role.requested_token - 5),
+    ):
         await role.on_granted(Granted(src=grantor, token=token))
-    assert not role.leading
-    await role.on_granted(Granted(src="n3", token=role.asked))
-    assert role.leading
+    assert not role.is_leading
+    await role.on_granted(Granted(src="n3", token=role.requested_token))
+    assert role.is_leading
 
 
 @pytest.mark.trio
@@ -104,7 +111,7 @@ async def test_concurrent_asks_use_distinct_tokens():
         await role.on_operator("ask", {})
 
     calls.store.sync = ask_during_sync
-    await role.ask()
+    await role.request_lease()
     tokens = [body.token for _, body in calls.sent if isinstance(body, Ask)]
     assert len(set(tokens)) == 2
 
@@ -113,16 +120,16 @@ async def test_concurrent_asks_use_distinct_tokens():
 async def test_lease_counts_from_the_request_minus_drift():
     role, calls = await start_role(Holder)
     calls.time = 1.0
-    await role.ask()
+    await role.request_lease()
     calls.time = 1.2
     for grantor in ("n1", "n2", "n3"):
-        await role.on_granted(Granted(src=grantor, token=role.asked))
-    assert role.expires == pytest.approx(1.0 + HOLDER_LEADS_S)
+        await role.on_granted(Granted(src=grantor, token=role.requested_token))
+    assert role.expires_at == pytest.approx(1.0 + HOLDER_LEADS_S)
 
 
 @pytest.mark.trio
 async def test_expired_holder_refuses_before_its_timer_fires():
-    role, calls = await holding()
+    role, calls = await start_leading_holder()
     calls.time = HOLDER_LEADS_S - 0.01
     await role.on_who_leads(WhoLeads(src="n1", forwarded=True))
     calls.time = HOLDER_LEADS_S + 0.01
@@ -132,28 +139,35 @@ async def test_expired_holder_refuses_before_its_timer_fires():
 
 
 @pytest.mark.trio
-async def test_holder_releases_minority_grants_unless_it_leads():
+async def test_holder_releases_the_grants_of_a_minority():
     role, calls = await start_role(Holder)
-    await role.ask()
-    await role.on_granted(Granted(src="n1", token=role.asked))
+    await role.request_lease()
+    await role.on_granted(Granted(src="n1", token=role.requested_token))
     for grantor in ("n2", "n3", "n4"):
-        await role.on_refused(Refused(src=grantor, asked=role.asked, token=3, holder="n4"))
-    assert [body for _, body in calls.sent if isinstance(body, Release)] == [Release(token=role.asked)] * 5
-    role, calls = await holding()
-    await role.ask()
+        await role.on_refused(Refused(src=grantor, asked=role.requested_token, token=3, holder="n4"))
+    assert calls.sent_of_type(Release) == [Release(token=role.requested_token)] * 5
+
+
+@pytest.mark.trio
+async def test_leading_holder_releases_nothing_when_its_renewal_is_refused():
+    role, calls = await start_leading_holder()
+    await role.request_lease()
     for grantor in ("n2", "n3", "n4"):
-        await role.on_refused(Refused(src=grantor, asked=role.asked, token=3, holder="n4"))
-    assert not [body for _, body in calls.sent if isinstance(body, Release)]
+        await role.on_refused(Refused(src=grantor, asked=role.requested_token, token=3, holder="n4"))
+    assert not calls.sent_of_type(Release)
+
+
+# Whole runs.
 
 
 def test_fencing_token_rejects_the_write_of_a_crashed_holder(simulate):
     run = simulate("lease/late-write", seed=2)
     assert run.verdict == "pass"
-    late = [row for row in sent_messages(run) if row.type == "error" and row.process == "n6"]
-    assert late
-    assert all(b"token" in bytes(row.body) for row in late)
+    refusals = [row for row in sent_messages(run) if row.type == "error" and row.process == "n6"]
+    assert refusals
+    assert all(b"token" in bytes(row.body) for row in refusals)
 
 
-def test_successor_waits_for_the_lease_of_a_dead_holder_to_run_out(simulate):
+def test_successor_waits_for_the_lease_of_a_crashed_holder_to_run_out(simulate):
     run = simulate("lease/holder-crash", seed=2)
     assert run.metric("takeover-time") > 0.3

@@ -2,31 +2,32 @@
 
 The producer commits with `end`. If that does not come, the broker checks back. It sends `deliver_parcel` until
 the consumer answers `consumed`, and parks the message as a dead letter after too many attempts.
-
-The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
-tests/experiments/.
 """
 
 from itertools import pairwise
 
 import pytest
 
-from tests.patterns.runs import sent_messages
+from chaosctl.units import NS_PER_MS
+from tests.patterns.runs import sent_messages, with_faults
 
 RETRY_MS = 100  # The default time between two deliveries.
-SLOW_SYNC_NS = 200_000_000  # The sync time in SLOW_COMMIT.
-SLOW_COMMIT = [
-    'system.options.check_after="50ms"',
-    'faults=[{ kind = "disk", mode = "slow", sync = "200ms", target = "n1" }]',
-    'faults[0].when={ message = "end" }',
-    'faults[0].duration="300ms"',
-]
-"""The disk takes longer for the commit than the broker waits before it checks back."""
+SLOW_SYNC_MS = 200
+SLOW_DISK_FOR_THE_COMMIT = {
+    "kind": "disk",
+    "mode": "slow",
+    "sync": f"{SLOW_SYNC_MS}ms",
+    "target": "n1",
+    "when": {"message": "end"},
+    "duration": "300ms",
+}
 
 
 @pytest.fixture
 def slow_commit(simulate):
-    return simulate("message-transaction/explore", overrides=SLOW_COMMIT)
+    """A run in which the disk takes longer for the commit than the broker waits before it checks back."""
+    overrides = ['system.options.check_after="50ms"', with_faults(SLOW_DISK_FOR_THE_COMMIT)]
+    return simulate("message-transaction/explore", overrides=overrides)
 
 
 def send_times(run, kind):
@@ -42,7 +43,8 @@ def test_slow_commit_causes_no_second_delivery(slow_commit):
 
 
 def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
-    assert send_times(slow_commit, "deliver_parcel")[0] - send_times(slow_commit, "end")[0] > SLOW_SYNC_NS
+    wait_ns = send_times(slow_commit, "deliver_parcel")[0] - send_times(slow_commit, "end")[0]
+    assert wait_ns > SLOW_SYNC_MS * NS_PER_MS
 
 
 def test_ack_during_a_repeated_commit_counts(simulate):
@@ -51,12 +53,10 @@ def test_ack_during_a_repeated_commit_counts(simulate):
     check_after_ms = 150
     sync_ms = 30
     mid_sync_ms = restart_ms + check_after_ms + sync_ms // 2
-    faults = f"""faults=[
-        {{ kind = "delay", match = {{ message = "consumed", nth = 1 }}, amount = "{mid_sync_ms}ms" }},
-        {{ kind = "crash", target = "n1", when = {{ message = "consumed" }}, disk = "lose-tail" }},
-    ]"""
+    late_ack = {"kind": "delay", "match": {"message": "consumed", "nth": 1}, "amount": f"{mid_sync_ms}ms"}
+    crash = {"kind": "crash", "target": "n1", "when": {"message": "consumed"}, "disk": "lose-tail"}
+    faults = with_faults(late_ack, crash | {"restart_after": f"{restart_ms}ms"})
     timing = [
-        f'faults[1].restart_after="{restart_ms}ms"',
         f'disk.sync="{sync_ms}ms"',
         f'system.options.check_after="{check_after_ms}ms"',
         f'system.options.retry="{RETRY_MS}ms"',  # The default would grow with the sync time.
@@ -72,14 +72,16 @@ def test_redelivery_during_parking_gets_all_attempts(simulate):
     max_deliveries = 5  # As in poison.toml.
     sync_ms = 100
     slow_from_ms = transfer_ms + max_deliveries * RETRY_MS  # Parking starts a few message delays later.
-    faults = f"""faults=[
-        {{ kind = "disk", mode = "slow", sync = "{sync_ms}ms", target = "n1", at = "{slow_from_ms}ms" }},
-        {{ kind = "operator", command = "redeliver", target = "n1", at = "{slow_from_ms + sync_ms}ms" }},
-    ]"""
-    overrides = [faults, f'faults[0].duration="{2 * sync_ms}ms"', "expect.thresholds=[]"]
-    run = simulate("message-transaction/poison", overrides=overrides)
+    slow_disk = {"kind": "disk", "mode": "slow", "sync": f"{sync_ms}ms", "target": "n1"}
+    faults = with_faults(
+        slow_disk | {"at": f"{slow_from_ms}ms", "duration": f"{2 * sync_ms}ms"},
+        {"kind": "operator", "command": "redeliver", "target": "n1", "at": f"{slow_from_ms + sync_ms}ms"},
+    )
+
+    run = simulate("message-transaction/poison", overrides=[faults, "expect.thresholds=[]"])
+
     recording = run.finished.recording
     command_ns = next(row.time for row in recording.faults if row.kind == "operator" and row.phase == "applied")
-    again = [row.time for row in recording.events if row.event == "redelivered" and row.time >= command_ns]
+    redelivery_times = [row.time for row in recording.events if row.event == "redelivered" and row.time >= command_ns]
     assert len(run.events("dead_lettered")) == 2
-    assert [round((later - earlier) / 1e6) for earlier, later in pairwise(again)] == [RETRY_MS] * 3
+    assert [round((later - earlier) / NS_PER_MS) for earlier, later in pairwise(redelivery_times)] == [RETRY_MS] * 3

@@ -3,9 +3,7 @@
 A ballot is (round, proposer), and a slot is a position in the log. A command is
 `Command(client, number, operation, key, value)`.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import pytest
@@ -13,58 +11,17 @@ import pytest
 from chaosctl.errors import BadInput
 from chaosctl.patterns.key_value import ReadOk
 from chaosctl.patterns.multi_paxos import AcceptSlot, LogAcceptor, MultiPaxosOptions, PrepareLog, PromiseLog
-from chaosctl.patterns.state_machine import NOTHING, Command, Machine, Snapshotted
+from chaosctl.patterns.state_machine import EMPTY_SNAPSHOT, Command, Machine, Snapshotted
 from tests.patterns.fake_calls import FakeCalls
 
 WRITE = Command("c1", 1, "write", 0, 7)
 READ = Command("c1", 2, "read", 0)
 
 
-async def acceptor(calls: FakeCalls) -> LogAcceptor:
+async def start_acceptor(calls: FakeCalls) -> LogAcceptor:
     role = LogAcceptor(calls)
     await role.start()
     return role
-
-
-@pytest.mark.trio
-async def test_promise_reports_the_snapshot_slot():
-    calls = FakeCalls("n1", ["n1", "n2", "n3"], MultiPaxosOptions(), ["acceptor", "proposer", "store"])
-    role = await acceptor(calls)
-    for slot in (1, 2, 3):
-        await role.on_accept_slot(AcceptSlot(src="n2", ballot=(1, "n2"), slot=slot, command=WRITE))
-    await role.on_snapshotted(Snapshotted(src="n1", slot=2))
-    role = await acceptor(calls)
-    await role.on_prepare_log(PrepareLog(src="n3", ballot=(2, "n3"), first=1))
-    assert calls.replied[-1] == PromiseLog(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
-
-
-def test_snapshot_keeps_replies_for_retries():
-    machine = Machine(NOTHING)
-    machine.apply(WRITE)
-    machine.apply(READ)
-    restarted = Machine(machine.snapshot())
-    restarted.apply(Command("c2", 1, "write", 0, 8))
-    restarted.apply(READ)
-    assert restarted.answer("c1") == ReadOk(value=7)
-    assert restarted.slot == 4
-
-
-def test_lagging_node_installs_a_snapshot(simulate):
-    run = simulate("multi-paxos/away")
-    assert run.verdict == "pass"
-    assert run.events("installed")
-    assert run.metric("recovery-time") < 0.8
-
-
-@pytest.mark.thorough
-def test_stable_leader_prepares_once(simulate):
-    run = simulate("multi-paxos/no-fault")
-    assert len({str(event["ballot"]) for event in run.events("promised")}) == 1
-
-
-def test_non_overlapping_quorums_are_rejected(simulate):
-    with pytest.raises(BadInput, match="may not overlap"):
-        simulate("multi-paxos/no-fault", overrides=["system.options.phase_2=2"])
 
 
 # The leader stalls in the middle of the run, long enough to be replaced. The partition heals just before it resumes.
@@ -94,6 +51,53 @@ target = "n2"
 when = { point = "n2/proposer.send.leading:pre", nth = 90 }
 duration = "880ms"
 """
+
+
+# An acceptor and the state machine.
+
+
+@pytest.mark.trio
+async def test_promise_reports_the_snapshot_slot():
+    calls = FakeCalls("n1", ["n1", "n2", "n3"], MultiPaxosOptions(), ["acceptor", "proposer", "store"])
+    role = await start_acceptor(calls)
+    for slot in (1, 2, 3):
+        await role.on_accept_slot(AcceptSlot(src="n2", ballot=(1, "n2"), slot=slot, command=WRITE))
+    await role.on_snapshotted(Snapshotted(src="n1", slot=2))
+    role = await start_acceptor(calls)
+    await role.on_prepare_log(PrepareLog(src="n3", ballot=(2, "n3"), first=1))
+    assert calls.replied[-1] == PromiseLog(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
+
+
+def test_snapshot_keeps_replies_for_retries():
+    machine = Machine(EMPTY_SNAPSHOT)
+    machine.apply(WRITE)
+    machine.apply(READ)
+    restarted = Machine(machine.snapshot())
+    restarted.apply(Command("c2", 1, "write", 0, 8))
+    restarted.apply(READ)
+    assert restarted.answer("c1") == ReadOk(value=7)
+    assert restarted.slot == 4
+
+
+# Whole runs.
+
+
+def test_lagging_node_installs_a_snapshot(simulate):
+    run = simulate("multi-paxos/away")
+    assert run.verdict == "pass"
+    assert run.events("installed")
+    assert run.metric("recovery-time") < 0.8
+
+
+@pytest.mark.thorough
+def test_stable_leader_prepares_once(simulate):
+    run = simulate("multi-paxos/no-fault")
+    assert len({str(event["ballot"]) for event in run.events("promised")}) == 1
+
+
+def test_non_overlapping_quorums_are_rejected(simulate):
+    with pytest.raises(BadInput, match="may not overlap"):
+        simulate("multi-paxos/no-fault", overrides=["system.options.phase_2=2"])
 
 
 def test_stalled_proposal_is_not_sent_under_a_later_ballot(simulate):

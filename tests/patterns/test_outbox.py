@@ -1,22 +1,25 @@
 """The outbox delivers its messages, and its reconciler classifies and repairs damaged rows.
 
-The operator command `damage` corrupts a row on purpose, for the reconciler to find. The `simulate` fixture
-(tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or tests/experiments/.
+The operator command `damage` corrupts a row on purpose, for the reconciler to find.
 """
 
 import pytest
 
-from chaosctl.search.schedules import Attempt, Place, PlacedFault, try_schedule
+from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, try_schedule
 from tests.conftest import text_of
 
+# Seeds with which each situation occurs.
+SEEDS_WITH_AMBIGUOUS_AMOUNT = [0, 8]
+SEEDS_WITH_CONCURRENT_DAMAGE = [12, 14, 17]
 
-@pytest.mark.parametrize("seed", [0, 8])
+
+@pytest.mark.parametrize("seed", SEEDS_WITH_AMBIGUOUS_AMOUNT)
 def test_wrong_amount_is_not_classified_as_a_duplicate(seed, simulate):
     run = simulate("outbox/reconciliation", seed)
     assert run.verdict == "pass", run.why
 
 
-@pytest.mark.parametrize("seed", [12, 14, 17])
+@pytest.mark.parametrize("seed", SEEDS_WITH_CONCURRENT_DAMAGE)
 def test_concurrent_damage_commands_pick_different_rows(seed, simulate):
     run = simulate("outbox/reconciler-crash", seed)
     assert run.verdict == "pass", run.why
@@ -24,9 +27,9 @@ def test_concurrent_damage_commands_pick_different_rows(seed, simulate):
 
 def test_more_damage_commands_than_rows_are_harmless():
     text = text_of("outbox/explore-damaged")
-    first_transfer = Place(node="c1", name="transfer", dest="n1", nth=1)
+    first_transfer = FaultSite(node="c1", name="transfer", dest="n1", nth=1)
     schedule = (PlacedFault(first_transfer, "drop"),)
-    outcome = try_schedule(Attempt(text, seed=1, schedule=schedule))
+    outcome = try_schedule(ScheduleJob(text, seed=1, schedule=schedule))
     assert (outcome.verdict, outcome.missed) == ("pass", False), outcome.why
 
 

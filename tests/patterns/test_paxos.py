@@ -2,9 +2,7 @@
 
 A ballot is (round, proposer), and ballots compare in that order.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import pytest
@@ -32,7 +30,7 @@ from tests.patterns.runs import sent_messages
 DECIDED_NS = 400_000_000  # After the decision, and before the final reads.
 ROLES = ["proposer", "acceptor", "learner"]
 
-APART = """
+ROLES_APART = """
 name = "apart"
 duration = "500ms"
 [system]
@@ -52,20 +50,20 @@ value = 1
 """
 
 
-def calls_of_three() -> FakeCalls:
+def make_calls() -> FakeCalls:
     return FakeCalls("n1", ["n1", "n2", "n3"], PaxosOptions(), ROLES)
 
 
-async def acceptor() -> tuple[Acceptor, FakeCalls]:
-    calls = calls_of_three()
+async def start_acceptor() -> tuple[Acceptor, FakeCalls]:
+    calls = make_calls()
     role = Acceptor(calls)
     await role.start()
     return role, calls
 
 
-async def proposer(value: int) -> tuple[Proposer, FakeCalls]:
+async def start_proposer(value: int) -> tuple[Proposer, FakeCalls]:
     """Return a proposer that has sent its prepares for `value`, and its fake node with an empty log."""
-    calls = calls_of_three()
+    calls = make_calls()
     role = Proposer(calls)
     await role.start()
     await role.on_propose(Propose(src="c1", value=value))
@@ -73,21 +71,25 @@ async def proposer(value: int) -> tuple[Proposer, FakeCalls]:
     return role, calls
 
 
+# Single roles.
+
+
 @pytest.mark.trio
 @pytest.mark.parametrize(
-    ("request_", "point"),
+    ("message", "point"),
     [(Prepare(src="n2", ballot=(1, "n2")), "promise"), (Accept(src="n2", ballot=(1, "n2"), value=7), "accept")],
+    ids=["prepare", "accept"],
 )
-async def test_acceptor_syncs_before_it_replies(request_, point):
-    role, calls = await acceptor()
-    handle = role.on_prepare if isinstance(request_, Prepare) else role.on_accept
-    await handle(request_)
+async def test_acceptor_syncs_before_it_replies(message, point):
+    role, calls = await start_acceptor()
+    handle = role.on_prepare if isinstance(message, Prepare) else role.on_accept
+    await handle(message)
     assert calls.position("put", "promised") < calls.position("sync", point) < calls.position("reply", "n2")
 
 
 @pytest.mark.trio
 async def test_acceptor_refuses_lower_ballots_and_repeats_its_promise():
-    role, calls = await acceptor()
+    role, calls = await start_acceptor()
     await role.on_prepare(Prepare(src="n3", ballot=(2, "n3")))
     await role.on_prepare(Prepare(src="n3", ballot=(2, "n3")))
     await role.on_prepare(Prepare(src="n2", ballot=(2, "n2")))
@@ -99,7 +101,7 @@ async def test_acceptor_refuses_lower_ballots_and_repeats_its_promise():
 
 @pytest.mark.trio
 async def test_acceptor_keeps_promise_and_proposal_over_a_restart():
-    role, calls = await acceptor()
+    role, calls = await start_acceptor()
     await role.on_accept(Accept(src="n2", ballot=(3, "n2"), value=7))
     restarted = Acceptor(calls)
     await restarted.start()
@@ -115,7 +117,7 @@ async def test_acceptor_keeps_promise_and_proposal_over_a_restart():
 
 @pytest.mark.trio
 async def test_acceptor_that_accepts_has_promised_that_ballot_too():
-    role, calls = await acceptor()
+    role, calls = await start_acceptor()
     await role.on_accept(Accept(src="n3", ballot=(2, "n3"), value=7))
     await role.on_accept(Accept(src="n1", ballot=(1, "n1"), value=8))
     assert calls.replied[-1] == Refused(ballot=(1, "n1"), promised=(2, "n3"))
@@ -123,7 +125,7 @@ async def test_acceptor_that_accepts_has_promised_that_ballot_too():
 
 @pytest.mark.trio
 async def test_acceptor_syncs_before_it_reminds_a_learner():
-    role, calls = await acceptor()
+    role, calls = await start_acceptor()
     await role.on_accept(Accept(src="n3", ballot=(2, "n3"), value=7))
     calls.log.clear()
     await role.on_remind(Remind(src="n2"))
@@ -132,7 +134,7 @@ async def test_acceptor_syncs_before_it_reminds_a_learner():
 
 @pytest.mark.trio
 async def test_proposer_takes_the_value_of_the_highest_ballot_reported():
-    role, calls = await proposer(value=9)
+    role, calls = await start_proposer(value=9)
     await role.on_promise(Promise(src="n2", ballot=role.ballot, accepted=Proposal((0, "n3"), 5)))
     await role.on_promise(Promise(src="n3", ballot=role.ballot, accepted=Proposal((0, "n2"), 4)))
     assert [body.value for _, body in calls.sent] == [5, 5, 5]
@@ -140,7 +142,7 @@ async def test_proposer_takes_the_value_of_the_highest_ballot_reported():
 
 @pytest.mark.trio
 async def test_proposer_counts_distinct_acceptors_of_its_ballot():
-    role, calls = await proposer(value=9)
+    role, calls = await start_proposer(value=9)
     await role.on_promise(Promise(src="n2", ballot=(0, "n1")))
     await role.on_promise(Promise(src="n2", ballot=role.ballot))
     await role.on_promise(Promise(src="n2", ballot=role.ballot))
@@ -155,7 +157,7 @@ async def test_proposer_counts_distinct_acceptors_of_its_ballot():
 
 @pytest.mark.trio
 async def test_restarted_proposer_uses_a_new_ballot():
-    role, calls = await proposer(value=9)
+    role, calls = await start_proposer(value=9)
     first = role.ballot
     restarted = Proposer(calls)
     await restarted.start()
@@ -166,17 +168,17 @@ async def test_restarted_proposer_uses_a_new_ballot():
 
 @pytest.mark.trio
 async def test_refused_proposer_retries_once_with_a_higher_ballot():
-    role, calls = await proposer(value=9)
+    role, calls = await start_proposer(value=9)
     beaten = role.ballot
-    for acceptor_ in ("n2", "n3"):
-        await role.on_refused(Refused(src=acceptor_, ballot=beaten, promised=(6, "n3")))
+    for acceptor in ("n2", "n3"):
+        await role.on_refused(Refused(src=acceptor, ballot=beaten, promised=(6, "n3")))
     assert role.ballot == (7, "n1")
-    assert [entry[0] for entry in calls.log].count("sleep") == 1
+    assert len(calls.first_arguments("sleep")) == 1
 
 
 @pytest.mark.trio
 async def test_learner_does_not_add_up_acceptances_of_different_ballots():
-    role = Learner(calls_of_three())
+    role = Learner(make_calls())
     await role.start()
     await role.on_learn(Learn(src="n1", ballot=(1, "n1"), value=7))
     await role.on_learn(Learn(src="n2", ballot=(3, "n1"), value=7))
@@ -186,8 +188,11 @@ async def test_learner_does_not_add_up_acceptances_of_different_ballots():
     assert role.learned == 7
 
 
+# Whole runs.
+
+
 def test_one_decision_with_roles_apart_takes_the_papers_messages(simulate):
-    run = simulate(APART, seed=1)
+    run = simulate(ROLES_APART, seed=1)
     rows = run.finished.recording.messages()
     types = [row.type for row in rows if row.status == "sent" and row.time < DECIDED_NS]
     counts = {name: types.count(name) for name in ("prepare", "promise", "accept", "accepted", "learn")}
@@ -210,7 +215,7 @@ def test_proposers_without_a_majority_wait_and_do_not_guess(simulate):
 
 
 def test_distinguished_learner_collects_acceptances_and_informs_the_others(simulate):
-    run = simulate(APART, seed=1, overrides=['system.options.learners="distinguished"'])
+    run = simulate(ROLES_APART, seed=1, overrides=['system.options.learners="distinguished"'])
     rows = [row for row in sent_messages(run) if row.time < DECIDED_NS]
     assert [row.dest for row in rows if row.type == "learn"] == ["l1"] * 3
     assert [(row.src, row.dest) for row in rows if row.type == "inform"] == [("l1", "l2")]
@@ -218,9 +223,10 @@ def test_distinguished_learner_collects_acceptances_and_informs_the_others(simul
 
 
 def test_uncontended_decree_message_count(simulate):
-    acceptors, learners = 3, 2
-    alone = 'workload.script=[{at="10ms",node="proposer-1",f="propose",value=1}]'
-    run = simulate("paxos/roles-apart", overrides=["workload.clients=1", "faults=[]", alone])
+    acceptors = 3
+    learners = 2
+    one_proposal = 'workload.script=[{at="10ms",node="proposer-1",f="propose",value=1}]'
+    run = simulate("paxos/roles-apart", overrides=["workload.clients=1", "faults=[]", one_proposal])
     assert run.metric("messages-per-operation") == 4 * acceptors + acceptors * learners
 
 
@@ -232,15 +238,19 @@ def test_distinguished_proposer_wastes_no_ballot(simulate):
 
 
 def test_phase_2_quorum_is_configurable(simulate):
-    run = simulate(APART, seed=1, overrides=["system.options.phase_1=3", "system.options.phase_2=1"])
+    run = simulate(ROLES_APART, seed=1, overrides=["system.options.phase_1=3", "system.options.phase_2=1"])
     assert run.verdict == "pass"
     assert len(run.events("accepted")) == 3
 
 
-@pytest.mark.parametrize(("phase_1", "phase_2"), [(1, 2), (2, 1), (-1, 3), (4, 3)])
+@pytest.mark.parametrize(
+    ("phase_1", "phase_2"),
+    [(1, 2), (2, 1), (-1, 3), (4, 3)],
+    ids=["disjoint, small phase 1", "disjoint, small phase 2", "negative", "too large"],
+)
 def test_invalid_quorums_are_rejected(phase_1, phase_2, simulate):
     with pytest.raises(BadInput, match=r"system\.options: (a )?quorum|phase_1: must not be negative"):
-        simulate(APART, overrides=[f"system.options.phase_1={phase_1}", f"system.options.phase_2={phase_2}"])
+        simulate(ROLES_APART, overrides=[f"system.options.phase_1={phase_1}", f"system.options.phase_2={phase_2}"])
 
 
 def test_choice_by_fewer_than_the_files_quorum_is_premature(simulate):

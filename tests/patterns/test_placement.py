@@ -22,6 +22,7 @@ from tests.conftest import plan_of, text_of
             "executor needs the role voter on its own node, also on n4",
         ),
     ],
+    ids=["only role is missing", "required role is missing", "no node left", "partner role is missing"],
 )
 def test_unusable_placement_is_rejected(experiment, change, why):
     with pytest.raises(BadInput) as refusal:

@@ -2,9 +2,7 @@
 
 A view is `View(number, primary, backup)`. `entries` maps each key to (number of the write, value).
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import pytest
@@ -14,6 +12,7 @@ from chaosctl.patterns.key_value import Write, WriteOk
 from chaosctl.patterns.primary_backup import (
     Announce,
     Discarded,
+    Entry,
     Join,
     PrimaryBackupOptions,
     Replicate,
@@ -24,10 +23,10 @@ from chaosctl.patterns.primary_backup import (
 from tests.patterns.fake_calls import FakeCalls
 
 NODES = ["n1", "n2", "n3"]
-FIRST = View(1, "n1", "n2")
+FIRST_VIEW = View(1, "n1", "n2")
 
 
-async def server(node: str) -> tuple[Server, FakeCalls]:
+async def start_server(node: str) -> tuple[Server, FakeCalls]:
     calls = FakeCalls(node, NODES, PrimaryBackupOptions(), ["server"])
     role = Server(calls)
     await role.start()
@@ -35,9 +34,12 @@ async def server(node: str) -> tuple[Server, FakeCalls]:
     return role, calls
 
 
+# One server.
+
+
 @pytest.mark.trio
 async def test_unconfirmed_primary_refuses_writes():
-    role, calls = await server("n1")
+    role, calls = await start_server("n1")
     with pytest.raises(RpcError):
         await role.on_write(Write(src="c1", key=0, value=1))
     assert calls.log == []
@@ -45,10 +47,10 @@ async def test_unconfirmed_primary_refuses_writes():
 
 @pytest.mark.trio
 async def test_promoted_backup_serves_once_its_view_is_confirmed():
-    role, calls = await server("n2")
+    role, calls = await start_server("n2")
     await role.on_operator("promote", {})
-    assert not role.leading
-    await role.confirm(role.view)
+    assert not role.is_leading
+    await role.confirm_view(role.view)
     await role.on_write(Write(src="c1", key=0, value=1))
     assert role.view == View(2, "n2")
     assert calls.replied == [WriteOk()]
@@ -56,7 +58,7 @@ async def test_promoted_backup_serves_once_its_view_is_confirmed():
 
 @pytest.mark.trio
 async def test_second_promotion_begins_no_second_view():
-    role, _ = await server("n2")
+    role, _ = await start_server("n2")
     for _ in range(2):
         await role.on_operator("promote", {})
     assert role.view == View(2, "n2")
@@ -65,46 +67,49 @@ async def test_second_promotion_begins_no_second_view():
 @pytest.mark.trio
 @pytest.mark.parametrize("node", ["n1", "n3"])
 async def test_only_the_backup_can_be_promoted(node):
-    role, _ = await server(node)
+    role, _ = await start_server(node)
     await role.on_operator("promote", {})
-    assert role.view == FIRST
+    assert role.view == FIRST_VIEW
 
 
 @pytest.mark.trio
 async def test_promoted_backup_refuses_the_copies_of_the_old_primary():
-    role, _ = await server("n2")
+    role, _ = await start_server("n2")
     await role.on_operator("promote", {})
     with pytest.raises(RpcError):
-        await role.on_replicate(Replicate(src="n1", view=FIRST, entries={"key/0": (1, 7)}))
+        await role.on_replicate(Replicate(src="n1", view=FIRST_VIEW, entries={"key/0": Entry(1, 7)}))
     assert role.entries == {}
 
 
 @pytest.mark.trio
 async def test_old_primary_steps_down_and_joins_a_newer_view():
-    role, calls = await server("n1")
-    role.leading = True
+    role, calls = await start_server("n1")
+    role.is_leading = True
     await role.on_announce(Announce(src="n2", view=View(2, "n2")))
-    assert not role.leading
+    assert not role.is_leading
     assert calls.sent == [("n2", Join(view=View(2, "n2")))]
 
 
 @pytest.mark.trio
 async def test_old_primary_reports_discarded_writes():
-    role, calls = await server("n1")
-    role.keep({"key/0": (4, "mine"), "key/1": (3, "both")})
-    await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": (3, "both")}, base=3))
+    role, calls = await start_server("n1")
+    role.save({"key/0": Entry(4, "mine"), "key/1": Entry(3, "both")})
+    await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": Entry(3, "both")}, base=3))
     assert ("emit", Discarded(term=1, base=3, writes=1, values=[("0", "mine")]), True, {}) in calls.log
-    assert role.entries == {"key/1": (3, "both")}
+    assert role.entries == {"key/1": Entry(3, "both")}
 
 
 @pytest.mark.trio
 async def test_transfer_that_comes_late_undoes_nothing():
-    role, _ = await server("n1")
+    role, _ = await start_server("n1")
     view = View(3, "n2", "n1")
     await role.on_transfer(Transfer(src="n2", view=view, entries={}, base=0))
-    await role.on_replicate(Replicate(src="n2", view=view, entries={"key/0": (1, 7)}, msg_id=1))
+    await role.on_replicate(Replicate(src="n2", view=view, entries={"key/0": Entry(1, 7)}, msg_id=1))
     await role.on_transfer(Transfer(src="n2", view=view, entries={}, base=0))
-    assert role.entries == {"key/0": (1, 7)}
+    assert role.entries == {"key/0": Entry(1, 7)}
+
+
+# Whole runs.
 
 
 def test_asynchronous_failover_loses_writes(simulate):
@@ -116,7 +121,8 @@ def test_asynchronous_failover_loses_writes(simulate):
 
 @pytest.mark.thorough
 def test_automatic_switch_gives_two_leaders_in_a_partition(simulate):
-    split, crashed = simulate("no-partition/partition"), simulate("no-partition/crash")
+    split = simulate("no-partition/partition")
+    crashed = simulate("no-partition/crash")
     assert {event["node"] for event in split.events("went_alone")} == {"n1", "n2"}
     assert {event["node"] for event in crashed.events("went_alone")} == {"n2"}
     assert not crashed.violated

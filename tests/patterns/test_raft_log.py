@@ -3,9 +3,7 @@
 A, B and C are log entries of the terms 1, 2 and 3. Indexes start at 1. For a read, `AskSlot` asks the leader
 which index must be applied first.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
 import pytest
@@ -17,7 +15,7 @@ from tests.patterns.fake_calls import FakeCalls
 A, B, C = (Entry(term, Command("c1", term, "write", 0, term)) for term in (1, 2, 3))
 
 
-async def replica(*log: Entry, term: int = 0) -> tuple[Replica, FakeCalls]:
+async def start_replica(*log: Entry, term: int = 0) -> tuple[Replica, FakeCalls]:
     """Return n1 as a follower that started with this log and term on its disk."""
     calls = FakeCalls("n1", ["n1", "n2", "n3"], RaftLogOptions(), ["voter", "store"])
     calls.store.put("vote", (term, ""))
@@ -29,9 +27,9 @@ async def replica(*log: Entry, term: int = 0) -> tuple[Replica, FakeCalls]:
     return role, calls
 
 
-async def leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
+async def start_leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
     """Return n1 as the leader of `term`. It has appended a no-op to `log`."""
-    role, calls = await replica(*log, term=term - 1)
+    role, calls = await start_replica(*log, term=term - 1)
     await role.become_candidate()
     await role.count_vote(term, "n2")
     await role.replicate()
@@ -39,60 +37,63 @@ async def leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
     return role, calls
 
 
-def append(entries: list[Entry], previous: tuple[int, int], term: int = 3, committed: int = 0) -> AppendEntries:
+def append_request(entries: list[Entry], previous: tuple[int, int], term: int = 3, committed: int = 0) -> AppendEntries:
     """Return a request from n2. `previous` is the (term, index) of the entry before `entries`."""
     return AppendEntries(src="n2", term=term, round=1, prev_log=previous, entries=entries, leader_commit=committed)
 
 
+# One replica.
+
+
 @pytest.mark.trio
 async def test_follower_syncs_before_it_acknowledges():
-    role, calls = await replica(A)
-    await role.on_append_entries(append([C], (1, 1)))
+    role, calls = await start_replica(A)
+    await role.on_append_entries(append_request([C], previous=(1, 1)))
     assert calls.position("put", "log/000000000002") < calls.position("sync", "append") < calls.position("reply", "n2")
 
 
 @pytest.mark.trio
 @pytest.mark.parametrize("previous", [(2, 1), (3, 2)], ids=["of another term", "not there"])
 async def test_follower_refuses_entries_if_prev_log_differs(previous):
-    role, calls = await replica(A)
-    await role.on_append_entries(append([C], previous, committed=2))
+    role, calls = await start_replica(A)
+    await role.on_append_entries(append_request([C], previous, committed=2))
     assert calls.replied == [Appended(term=3, round=1, success=False, index=previous[1] - 1)]
     assert (role.log, role.commit_index) == ([A], 0)
 
 
 @pytest.mark.trio
 async def test_leader_does_not_retry_immediately_below_match_index():
-    role, calls = await leader(A, B, term=3)
+    role, calls = await start_leader(A, B, term=3)
     await role.on_appended(Appended(src="n2", term=3, round=1, success=True, index=2))
     calls.log.clear()
     await role.on_appended(Appended(src="n2", term=3, round=1, success=False, index=0))
-    assert not [entry for entry in calls.log if entry[0] == "send"]
+    assert not calls.sent
 
 
 @pytest.mark.trio
 async def test_conflict_truncates_the_log():
-    role, _ = await replica(A, B, B, term=2)
-    await role.on_append_entries(append([C], (1, 1)))
+    role, _ = await start_replica(A, B, B, term=2)
+    await role.on_append_entries(append_request([C], previous=(1, 1)))
     assert role.log == [A, C]
 
 
 @pytest.mark.trio
 async def test_stale_append_does_not_truncate():
-    role, _ = await replica(A, B, C, term=3)
-    await role.on_append_entries(append([B], (1, 1)))
+    role, _ = await start_replica(A, B, C, term=3)
+    await role.on_append_entries(append_request([B], previous=(1, 1)))
     assert role.log == [A, B, C]
 
 
 @pytest.mark.trio
 async def test_follower_commits_only_verified_entries():
-    role, _ = await replica(A, B, term=2)
-    await role.on_append_entries(append([], (1, 1), committed=2))
+    role, _ = await start_replica(A, B, term=2)
+    await role.on_append_entries(append_request([], previous=(1, 1), committed=2))
     assert role.commit_index == 1
 
 
 @pytest.mark.trio
 async def test_leader_commits_no_entry_of_an_earlier_term_by_counting():
-    role, _ = await leader(A, B, term=4)
+    role, _ = await start_leader(A, B, term=4)
     await role.on_appended(Appended(src="n2", term=4, round=1, success=True, index=2))
     assert role.commit_index == 0
     await role.on_appended(Appended(src="n2", term=4, round=1, success=True, index=3))
@@ -101,16 +102,16 @@ async def test_leader_commits_no_entry_of_an_earlier_term_by_counting():
 
 @pytest.mark.trio
 async def test_leader_goes_back_to_where_a_follower_agrees():
-    role, calls = await leader(A, B, term=4)
+    role, calls = await start_leader(A, B, term=4)
     await role.on_appended(Appended(src="n2", term=4, round=1, success=False, index=0))
-    sent = [body for _, body in calls.sent if isinstance(body, AppendEntries)]
+    sent = calls.sent_of_type(AppendEntries)
     assert [body.prev_log for body in sent] == [(0, 0)]
     assert [entry.term for entry in sent[0].entries] == [1, 2, 4]
 
 
 @pytest.mark.trio
 async def test_command_that_is_under_way_is_not_appended_twice():
-    role, _ = await leader(term=1)
+    role, _ = await start_leader(term=1)
     for _ in range(2):
         await role.on_submit(Submit(src="n2", command=A.command))
     assert [entry.command.f for entry in role.log] == ["noop", "write"]
@@ -118,7 +119,7 @@ async def test_command_that_is_under_way_is_not_appended_twice():
 
 @pytest.mark.trio
 async def test_heartbeat_round_confirms_only_earlier_reads():
-    role, calls = await leader(A, B, term=4)
+    role, calls = await start_leader(A, B, term=4)
     await role.leadership.begin_round()
     for number in (1, 2):
         await role.on_ask_slot(AskSlot(src="n3", client="c1", number=number))
@@ -132,11 +133,14 @@ async def test_heartbeat_round_confirms_only_earlier_reads():
 
 @pytest.mark.trio
 async def test_read_waits_for_the_no_op_of_a_new_leader():
-    role, calls = await leader(A, B, term=4)
+    role, calls = await start_leader(A, B, term=4)
     await role.on_ask_slot(AskSlot(src="n3", client="c1", number=1))
     await role.leadership.begin_round()
     await role.on_appended(Appended(src="n2", term=4, round=1, success=False, index=1))
     assert (role.commit_index, calls.replied) == (0, [SlotIs(client="c1", number=1, slot=3)])
+
+
+# Whole runs.
 
 
 @pytest.mark.thorough

@@ -4,11 +4,10 @@ CASES are named after the sizes of their sides. Each has two experiments: `CASE-
 and `CASE-refuses` with it. An account is a list of `Entry(number, amount)`. A new leader takes it over with
 `Ask`, and replicas answer with what they `Have`.
 
-Tests of one role call its handlers directly. `calls` is its fake node (fake_calls.py), which logs what the role
-does. The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in
-experiments/ or tests/experiments/.
+Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -28,19 +27,27 @@ from chaosctl.patterns.split_brain import (
 )
 from tests.conftest import every_third, text_of
 from tests.patterns.fake_calls import FakeCalls
+from tests.patterns.runs import with_faults
 
 CASES = ("two-three", "two-two", "two-two-one", "five-ways")
-FIVE = ["n1", "n2", "n3", "n4", "n5"]
+NODES = ["n1", "n2", "n3", "n4", "n5"]
+
+
+# Whole runs.
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("case", every_third(CASES))
 def test_majority_rule_prevents_double_spending(case, simulate):
-    both = simulate(f"split-brain/{case}-both-serve", seed=2)
-    assert both.violated >= {"acknowledged-kept", "never-overdrawn"}
-    assert both.metric("conflicting-writes") > both.metric("lost-writes") > 10
-    refuses = simulate(f"split-brain/{case}-refuses", seed=2)
-    assert (refuses.verdict, refuses.metric("lost-writes"), refuses.metric("conflicting-writes")) == ("pass", 0, 0)
+    both_serve = simulate(f"split-brain/{case}-both-serve", seed=2)
+    assert both_serve.violated >= {"acknowledged-kept", "never-overdrawn"}
+    assert both_serve.metric("conflicting-writes") > both_serve.metric("lost-writes") > 10
+    one_refuses = simulate(f"split-brain/{case}-refuses", seed=2)
+    assert (one_refuses.verdict, one_refuses.metric("lost-writes"), one_refuses.metric("conflicting-writes")) == (
+        "pass",
+        0,
+        0,
+    )
 
 
 @pytest.mark.thorough
@@ -49,10 +56,10 @@ def test_evidence_names_the_lost_writes(simulate):
     check = run.finished.verdict.checks["acknowledged-kept"]
     lost = check.counts["lost"]
     assert check.why.startswith(f"{lost} acknowledged account entries are missing")
-    shown = [evidence.text for evidence in check.evidence]
-    assert "acknowledged withdrawal" in shown[0]
-    assert "discarded" in shown[-2]
-    assert "the final statement" in shown[-1]
+    evidence_texts = [evidence.text for evidence in check.evidence]
+    assert "acknowledged withdrawal" in evidence_texts[0]
+    assert "discarded" in evidence_texts[-2]
+    assert "the final statement" in evidence_texts[-1]
 
 
 @pytest.mark.thorough
@@ -72,13 +79,14 @@ def test_with_a_tie_breaker_only_its_half_serves(simulate):
 
 
 def test_files_of_a_split_brain_differ_in_one_line_of_the_system():
-    def system(name: str) -> list[str]:
+    def read_setup_lines(name: str) -> list[str]:
         text = text_of(f"split-brain/{name}")
         return text[text.index("duration") : text.index("[expect]")].splitlines()
 
     for case in CASES:
-        both, refuses = system(f"{case}-both-serve"), system(f"{case}-refuses")
-        assert sum(one != other for one, other in zip(both, refuses, strict=True)) == 1
+        without_rule = read_setup_lines(f"{case}-both-serve")
+        with_rule = read_setup_lines(f"{case}-refuses")
+        assert sum(one != other for one, other in zip(without_rule, with_rule, strict=True)) == 1
 
 
 @pytest.mark.thorough
@@ -88,14 +96,17 @@ def test_demo_files_differ_only_in_the_majority_rule(simulate):
     without_rule, with_rule = (text.splitlines() for text in texts)
     changed = [(old, new) for old, new in zip(without_rule, with_rule, strict=True) if old != new]
     assert changed == [('rule = "none"', 'rule = "majority"')]
-    both, refuses = (simulate(text) for text in texts)
-    assert both.violated >= {"acknowledged-kept", "never-overdrawn"}
-    assert not both.as_expected
-    assert refuses.as_expected
+    both_serve, one_refuses = (simulate(text) for text in texts)
+    assert both_serve.violated >= {"acknowledged-kept", "never-overdrawn"}
+    assert not both_serve.as_expected
+    assert one_refuses.as_expected
 
 
-async def account(**options):
-    calls = FakeCalls("n2", FIVE, SplitBrainOptions(**options), ["account"])
+# One replica of the account.
+
+
+async def start_account(**options):
+    calls = FakeCalls("n2", NODES, SplitBrainOptions(**options), ["account"])
     role = Account(calls)
     await role.start()
     return role, calls
@@ -103,7 +114,7 @@ async def account(**options):
 
 @pytest.mark.trio
 async def test_replica_refuses_entries_below_its_promise():
-    role, calls = await account()
+    role, calls = await start_account()
     await role.on_ask(Ask(src="n4", msg_id=1, term=13))
     await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[Entry(1, 5)]))
     assert calls.replied == [Have(term=13, entries_term=0, entries=[]), Appended(term=13, have=0)]
@@ -112,7 +123,7 @@ async def test_replica_refuses_entries_below_its_promise():
 
 @pytest.mark.trio
 async def test_stale_append_does_not_truncate():
-    role, calls = await account()
+    role, calls = await start_account()
     first, second = Entry(1, 5), Entry(2, 6)
     await role.on_append(Append(src="n5", msg_id=1, term=9, after=0, entries=[first, second]))
     await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[first]))
@@ -122,16 +133,16 @@ async def test_stale_append_does_not_truncate():
 
 @pytest.mark.trio
 async def test_half_of_the_members_are_enough_only_with_the_tie_breaker_among_them():
-    role, _ = await account(tie_breaker="n1")
-    role.nodes = tuple(FIVE[:4])
-    assert role.is_enough({"n1", "n3"})
-    assert not role.is_enough({"n2", "n3"})
-    assert role.is_enough({"n2", "n3", "n4"})
+    role, _ = await start_account(tie_breaker="n1")
+    role.nodes = tuple(NODES[:4])
+    assert role.is_quorum({"n1", "n3"})
+    assert not role.is_quorum({"n2", "n3"})
+    assert role.is_quorum({"n2", "n3", "n4"})
 
 
 @pytest.mark.trio
 async def test_failed_takeover_does_not_cancel_a_newer_one():
-    role, calls = await account()
+    role, calls = await start_account()
 
     async def start_newer_takeover(_seconds: float) -> None:
         role.taking_over = 14  # Still running when the takeover of term 9 fails.
@@ -144,11 +155,11 @@ async def test_failed_takeover_does_not_cancel_a_newer_one():
 
 @pytest.mark.trio
 async def test_term_is_taken_over_once():
-    role, calls = await account(rule="none")
+    role, calls = await start_account(rule="none")
     role.promised = 9
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)
-    role.write([Entry(2, 6)])
+    role.append_entries([Entry(2, 6)])
     calls.sleep = None  # A second takeover would call this and raise.
     await role.take_over(9)
     assert role.entries == [Entry(1, 5), Entry(2, 6)]
@@ -156,28 +167,28 @@ async def test_term_is_taken_over_once():
 
 @pytest.mark.trio
 async def test_waiting_clients_do_not_carry_over_to_the_next_term():
-    role, calls = await account()
+    role, calls = await start_account()
     role.promised = role.term = 9
     first, second = Balance(src="c1", msg_id=1), Balance(src="c2", msg_id=2)
-    role.waiting = [
+    role.pending_replies = [
         PendingReply(1, first, BalanceOk(place=1, balance=5)),
         PendingReply(2, second, BalanceOk(place=2, balance=6)),
     ]
-    role.copied = {"n1": 1, "n2": 1, "n3": 1}
+    role.copied_up_to = {"n1": 1, "n2": 1, "n3": 1}
 
     async def promise_newer_term(_request, _answer) -> None:
         role.promise(14)
 
     calls.reply = promise_newer_term
-    await role.answer_copied()
-    assert role.waiting == []
+    await role.send_ready_replies()
+    assert role.pending_replies == []
 
 
 @pytest.mark.trio
 async def test_long_backlog_is_sent_again_only_after_an_answer():
-    role, _ = await account()
+    role, _ = await start_account()
     role.promised = role.term = 9
-    role.write([Entry(number, 1) for number in range(1000)])
+    role.append_entries([Entry(number, 1) for number in range(1000)])
     await role.send_entries()
     assert role.append_for("n1") == Append(term=9, after=1000, entries=[])
     await role.on_appended(Appended(src="n1", term=9, have=0))
@@ -185,6 +196,7 @@ async def test_long_backlog_is_sent_again_only_after_an_answer():
 
 
 def test_no_node_exits_when_syncs_outlast_a_takeover(simulate):
-    slow = '[[faults]]\nkind = "disk"\nmode = "slow"\nsync = "300ms"\ntarget = "all"\nat = "0s"\n'
-    run = simulate(text_of("split-brain/two-three-both-serve") + slow)
+    slow_disks = {"kind": "disk", "mode": "slow", "sync": "300ms", "target": "all", "at": "0s"}
+    own_faults = tomllib.loads(text_of("split-brain/two-three-both-serve"))["faults"]
+    run = simulate("split-brain/two-three-both-serve", overrides=[with_faults(*own_faults, slow_disks)])
     assert run.events("exited") == []

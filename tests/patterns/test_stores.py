@@ -1,8 +1,6 @@
 """The CAP trade-off of each replicated store in the same partition.
 
-The options n, r and w are the number of replicas of a key, and how many must answer a read and a write. The
-`simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
-tests/experiments/.
+The options n, r and w are the number of replicas of a key, and how many must answer a read and a write.
 """
 
 import pytest
@@ -32,11 +30,12 @@ def test_quorum_store_is_consistent_and_serves_the_majority(simulate):
 
 @pytest.mark.thorough
 def test_siblings_keep_writes_that_last_writer_wins_loses(simulate):
-    kept, lost = simulate("eventual/siblings-partition"), simulate("eventual/partition")
-    assert kept.metric("siblings") > 1
-    assert kept.metric("lost-writes") == 0
-    assert lost.metric("siblings") == 1
-    assert lost.metric("lost-writes") > 0
+    siblings = simulate("eventual/siblings-partition")
+    last_writer_wins = simulate("eventual/partition")
+    assert siblings.metric("siblings") > 1
+    assert siblings.metric("lost-writes") == 0
+    assert last_writer_wins.metric("siblings") == 1
+    assert last_writer_wins.metric("lost-writes") > 0
 
 
 @pytest.mark.thorough
@@ -57,13 +56,13 @@ def test_r1_w1_is_not_linearizable(simulate):
 
 @pytest.mark.thorough
 def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
-    sizes = [f"system.options.{name}=2" for name in "nrw"]
+    sizes = [f"system.options.{name}=2" for name in ("n", "r", "w")]
     run = simulate("eventual/no-fault", overrides=[*sizes, "system.options.stamps=wall"])
     assert run.verdict == "pass"
     assert run.metric("stale-reads") == 0
     holders = {(event["key"], event["node"]) for event in run.events("stored")}
-    for wanted in ("0", "1", "2"):
-        nodes = {node for key, node in holders if key == wanted}
+    for stored_key in ("0", "1", "2"):
+        nodes = {node for key, node in holders if key == stored_key}
         assert len(nodes) == 2
 
 

@@ -1,23 +1,31 @@
 """Guarantees and costs of two-phase commit with presumed abort, one transfer at a time.
 
-n1 is the transaction manager. The account a0 is on n2 and a1 on n3, and both open with 100. `ONE_TRANSFER % 10`
-moves 10 from a0 to a1. A guarantor is a third account, which is only read.
+n1 is the transaction manager. The account a0 is on n2 and a1 on n3, and both open with 100. Unless a test says
+otherwise, one transfer moves 10 from a0 to a1. A guarantor is a third account, a2 on n4, which is only read.
 
 A point, such as `n1/role.decision:pre`, is the moment before (`pre`) or after (`post`) a step of a role. A
 `Mutant` plants a bug by replacing lines of a role.
-
-The `simulate` fixture (tests/conftest.py) runs an experiment, given as TOML or by its name in experiments/ or
-tests/experiments/.
 """
 
 import pytest
 
-from tests.mutants.mutant import Edit, Mutant, failures, installed
-from tests.patterns.runs import crash, final_balances, stall, syncing_nodes, types_between_nodes
+from tests.mutants.mutant import Edit, Mutant, failure_names, installed
+from tests.patterns.runs import (
+    Table,
+    crash_at,
+    final_balances,
+    stall_at,
+    syncing_nodes,
+    transfer,
+    types_between_nodes,
+    with_faults,
+    with_script,
+)
 
 ONE_TRANSFER = """
 name = "one-transfer"
 duration = "1s"
+seed = 1
 [system]
 pattern = "two-phase-commit"
 nodes = 3
@@ -28,13 +36,30 @@ timeout = "700ms"
 at = "200ms"
 node = "n1"
 f = "transfer"
-value = { from = "a0", to = "a1", amount = %d }
+value = { from = "a0", to = "a1", amount = 10 }
 """
+FOUR_NODES = "system.nodes=4"
+GUARANTEED = [FOUR_NODES, with_script(transfer(10, guarantor="a2"))]
+
+BEFORE_DECISION = "n1/transaction-manager.decision:pre"
+AFTER_DECISION = "n1/transaction-manager.decision:post"
+
+MESSAGE_FAULTS = {
+    "duplicate": {"kind": "duplicate"},
+    "late": {"kind": "delay", "amount": "300ms"},
+    "lost": {"kind": "loss"},
+}
 
 
-def heuristic(command: str, at: str) -> str:
-    """Return a fault in which an operator makes n2 "commit" or "abort" on its own: a heuristic decision."""
-    return f'[[faults]]\nkind = "operator"\ncommand = "{command}"\ntarget = "n2"\nat = "{at}"\n'
+@pytest.fixture
+def simulate_transfer(simulate):
+    """Return a function that simulates ONE_TRANSFER under the given faults."""
+    return lambda *faults, overrides=(): simulate(ONE_TRANSFER, overrides=[with_faults(*faults), *overrides])
+
+
+def heuristic_decision(command: str, at: str) -> Table:
+    """Return a fault in which an operator makes n2 "commit" or "abort" on its own."""
+    return {"kind": "operator", "command": command, "target": "n2", "at": at}
 
 
 def outcomes_by_node(run) -> dict[str, set[str]]:
@@ -47,60 +72,56 @@ def outcomes_by_node(run) -> dict[str, set[str]]:
     return outcomes
 
 
-def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate):
-    run = simulate(ONE_TRANSFER % 10, seed=1)
+# Without faults, and with a read-only participant.
+
+
+def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate_transfer):
+    run = simulate_transfer()
     assert sorted(types_between_nodes(run)) == sorted(["prepare", "vote", "commit", "committed"] * 2)
-    synced = syncing_nodes(run)
-    assert len(synced) == 5
+    assert len(syncing_nodes(run)) == 5
     assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
-GUARANTEED = ONE_TRANSFER.replace("nodes = 3", "nodes = 4").replace("amount = %d", 'amount = %d, guarantor = "a2"')
-
-
-def test_read_only_participant_writes_nothing_and_gets_no_decision(simulate):
-    run = simulate(GUARANTEED % 10, seed=1)
+def test_read_only_participant_writes_nothing_and_gets_no_decision(simulate_transfer):
+    run = simulate_transfer(overrides=GUARANTEED)
     assert sorted(types_between_nodes(run)) == sorted(["prepare", "vote"] * 3 + ["commit", "committed"] * 2)
-    synced = syncing_nodes(run)
-    assert len(synced) == 5
-    assert "n4" not in synced
+    nodes_of_syncs = syncing_nodes(run)
+    assert len(nodes_of_syncs) == 5
+    assert "n4" not in nodes_of_syncs
     assert [event["node"] for event in run.events("read_only")] == ["n4"]
     assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
-def test_guarantor_without_funds_aborts_the_transfer(simulate):
-    drain_guarantor = """
-[[workload.script]]
-at = "100ms"
-node = "n1"
-f = "transfer"
-value = { from = "a2", to = "a0", amount = 95 }
-"""
-    run = simulate(GUARANTEED % 10 + drain_guarantor, seed=1)
+def test_guarantor_without_funds_aborts_the_transfer(simulate_transfer):
+    drain_guarantor = transfer(95, source="a2", dest="a0", at="100ms")
+    run = simulate_transfer(overrides=[FOUR_NODES, with_script(transfer(10, guarantor="a2"), drain_guarantor)])
     assert sorted(run.outcomes("transfer")) == ["fail", "ok"]
     assert final_balances(run) == {"a0": 195, "a1": 100}
     assert not run.violated, run.why
 
 
-def test_read_only_participant_is_never_in_doubt(simulate):
-    run = simulate(GUARANTEED % 10 + crash("n1/transaction-manager.decision:pre", "400ms"), seed=1)
+def test_read_only_participant_is_never_in_doubt(simulate_transfer):
+    run = simulate_transfer(crash_at(BEFORE_DECISION, restart_after="400ms"), overrides=GUARANTEED)
     assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
     assert not run.violated, run.why
 
 
-@pytest.mark.parametrize("guarantor", ["a0", "a99"])
-def test_guarantor_is_a_third_account_that_exists(guarantor, simulate):
-    run = simulate(GUARANTEED.replace('"a2"', f'"{guarantor}"') % 10, seed=1)
+@pytest.mark.parametrize("guarantor", ["a0", "a99"], ids=["the source", "unknown"])
+def test_guarantor_is_a_third_account_that_exists(guarantor, simulate_transfer):
+    run = simulate_transfer(overrides=[FOUR_NODES, with_script(transfer(10, guarantor=guarantor))])
     [refused] = [row for row in run.finished.recording.operations if row.f == "transfer" and row.type == "fail"]
     assert "a third account" in str(refused.error)
 
 
-def test_transfer_without_funds_changes_nothing(simulate):
-    run = simulate(ONE_TRANSFER % 101, seed=1)
+def test_transfer_without_funds_changes_nothing(simulate_transfer):
+    run = simulate_transfer(overrides=[with_script(transfer(101))])
     assert run.outcomes("transfer") == ["fail"]
     assert final_balances(run) == {"a0": 100, "a1": 100}
     assert outcomes_by_node(run)["n3"] == {"aborted"}
+
+
+# Crashes, stalls and faults of messages.
 
 
 @pytest.mark.parametrize(
@@ -113,118 +134,106 @@ def test_transfer_without_funds_changes_nothing(simulate):
     ],
 )
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
-def test_restarted_manager_follows_its_log(point, decision, restart_after, simulate):
-    run = simulate(ONE_TRANSFER % 10 + crash(point, restart_after), seed=1)
+def test_restarted_manager_follows_its_log(point, decision, restart_after, simulate_transfer):
+    run = simulate_transfer(crash_at(point, restart_after))
     assert not run.violated, run.why
     assert set().union(*outcomes_by_node(run).values()) == {decision}
 
 
-def test_participants_are_in_doubt_while_the_manager_is_down(simulate):
-    run = simulate(ONE_TRANSFER % 10 + crash("n1/transaction-manager.decision:pre", "400ms"), seed=1)
+def test_participants_are_in_doubt_while_the_manager_is_down(simulate_transfer):
+    run = simulate_transfer(crash_at(BEFORE_DECISION, restart_after="400ms"))
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
     assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
 
 
-def test_inquiry_waits_while_the_decision_syncs(simulate):
-    run = simulate(ONE_TRANSFER % 10 + stall("n1/transaction-manager.decision:pre", "300ms"), seed=1)
+def test_inquiry_waits_while_the_decision_syncs(simulate_transfer):
+    run = simulate_transfer(stall_at(BEFORE_DECISION, duration="300ms"))
     assert run.events("asked")
     assert outcomes_by_node(run) == {"n2": {"committed"}, "n3": {"committed"}}
 
 
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
-def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, simulate):
-    run = simulate(ONE_TRANSFER % 10 + crash("n2/resource-manager.prepare:post", restart_after), seed=1)
+def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, simulate_transfer):
+    run = simulate_transfer(crash_at("n2/resource-manager.prepare:post", restart_after))
     assert not run.violated, run.why
     assert outcomes_by_node(run)["n2"] == {"aborted"}
 
 
 @pytest.mark.parametrize("message", ["transfer", "prepare", "vote", "commit", "committed", "transfer_ok"])
-@pytest.mark.parametrize("how", ["duplicate", "late", "lost"])
-def test_transfer_stays_atomic_under_a_message_fault(message, how, simulate):
-    match = f'match = {{ message = "{message}", nth = 1 }}'
-    fault = {
-        "duplicate": f'[[faults]]\nkind = "duplicate"\n{match}\n',
-        "late": f'[[faults]]\nkind = "delay"\namount = "300ms"\n{match}\n',
-        "lost": f'[[faults]]\nkind = "loss"\n{match}\n',
-    }[how]
-    run = simulate(ONE_TRANSFER % 10 + fault, seed=1)
+@pytest.mark.parametrize("how", MESSAGE_FAULTS)
+def test_transfer_stays_atomic_under_a_message_fault(message, how, simulate_transfer):
+    run = simulate_transfer(MESSAGE_FAULTS[how] | {"match": {"message": message, "nth": 1}})
     assert not run.violated - {"progress"}, run.why  # The lost message may be the only request.
     assert sum(final_balances(run).values()) == 200
     assert len({"committed" in outcomes for outcomes in outcomes_by_node(run).values()}) == 1
 
 
-def test_duplicate_commit_message_commits_once(simulate):
-    run = simulate(ONE_TRANSFER % 10 + stall("n2/resource-manager.commit-prepared:pre", "300ms"), seed=1)
+def test_duplicate_commit_message_commits_once(simulate_transfer):
+    run = simulate_transfer(stall_at("n2/resource-manager.commit-prepared:pre", duration="300ms"))
     assert not run.violated, run.why
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
-def test_prepare_after_the_abort_is_rolled_back(simulate):
-    late = '[[faults]]\nkind = "delay"\namount = "300ms"\nmatch = { message = "prepare", to = "n3", nth = 1 }\n'
-    run = simulate(ONE_TRANSFER % 10 + late, seed=1)
+def test_prepare_after_the_abort_is_rolled_back(simulate_transfer):
+    run = simulate_transfer(MESSAGE_FAULTS["late"] | {"match": {"message": "prepare", "to": "n3", "nth": 1}})
     assert run.outcomes("transfer") == ["fail"]
     assert "n3" in {event["node"] for event in run.events("asked")}
     assert outcomes_by_node(run)["n3"] == {"aborted"}
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
+# Heuristic decisions and deadlocks.
+
+
 @pytest.mark.parametrize(("command", "mixed"), [("abort", ["n2"]), ("commit", [])])
-def test_wrong_heuristic_decision_is_reported(command, mixed, simulate):
-    run = simulate(
-        ONE_TRANSFER % 10 + crash("n1/transaction-manager.decision:post", "400ms") + heuristic(command, "400ms"), seed=1
-    )
+def test_wrong_heuristic_decision_is_reported(command, mixed, simulate_transfer):
+    run = simulate_transfer(crash_at(AFTER_DECISION, restart_after="400ms"), heuristic_decision(command, at="400ms"))
     assert [event["node"] for event in run.events("heuristic_mixed")][:1] == mixed
     assert ("atomic-commit" in run.violated) == bool(mixed)
 
 
 @pytest.mark.parametrize(("command", "mixed"), [("commit", ["n2"]), ("abort", [])])
-@pytest.mark.parametrize("crashes", [False, True])
-def test_wrong_heuristic_decision_is_reported_under_presumed_abort(command, mixed, crashes, simulate):
-    faults = crash("n1/transaction-manager.decision:pre", "400ms") + heuristic(command, "300ms")
+@pytest.mark.parametrize("crashes", [False, True], ids=["n2 keeps running", "n2 crashes"])
+def test_wrong_heuristic_decision_is_reported_under_presumed_abort(command, mixed, crashes, simulate_transfer):
+    faults = [crash_at(BEFORE_DECISION, restart_after="400ms"), heuristic_decision(command, at="300ms")]
     if crashes:  # n2 crashes before it learns the outcome, and must find the heuristic decision on disk.
-        faults += '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "400ms"\nrestart_after = "100ms"\n'
-    run = simulate(ONE_TRANSFER % 10 + faults, seed=1)
+        faults.append({"kind": "crash", "target": "n2", "at": "400ms", "restart_after": "100ms"})
+    run = simulate_transfer(*faults)
     assert [event["node"] for event in run.events("heuristic_mixed")] == mixed
     assert ("atomic-commit" in run.violated) == bool(mixed)
 
 
-def test_heuristic_decision_survives_a_crash(simulate):
-    faults = crash("n1/transaction-manager.decision:post", "400ms") + heuristic("abort", "300ms")
-    run = simulate(ONE_TRANSFER % 10 + faults + crash("n2/resource-manager.heuristic:post", "50ms"), seed=1)
+def test_heuristic_decision_survives_a_crash(simulate_transfer):
+    run = simulate_transfer(
+        crash_at(AFTER_DECISION, restart_after="400ms"),
+        heuristic_decision("abort", at="300ms"),
+        crash_at("n2/resource-manager.heuristic:post", restart_after="50ms"),
+    )
     assert outcomes_by_node(run) == {"n2": {"aborted"}, "n3": {"committed"}}
     assert [event["node"] for event in run.events("heuristic_mixed")] == ["n2"]
 
 
-def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(simulate):
-    twice = '[[faults]]\nkind = "duplicate"\nmatch = { message = "commit", to = "n2", nth = 1 }\n'
-    faults = crash("n1/transaction-manager.decision:post", "400ms") + heuristic("commit", "300ms") + twice
-    run = simulate(ONE_TRANSFER % 10 + faults, seed=1)
+def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(simulate_transfer):
+    run = simulate_transfer(
+        crash_at(AFTER_DECISION, restart_after="400ms"),
+        heuristic_decision("commit", at="300ms"),
+        {"kind": "duplicate", "match": {"message": "commit", "to": "n2", "nth": 1}},
+    )
     assert not run.events("heuristic_mixed")
     assert not run.violated, run.why
 
 
-def test_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate):
-    opposite_transfer = """
-[[workload.script]]
-at = "200ms"
-node = "n1"
-f = "transfer"
-value = { from = "a1", to = "a0", amount = 10 }
-"""
-
-    def late_prepare(node, nth):
-        return f"""
-[[faults]]
-kind = "delay"
-amount = "10ms"
-at = "100ms"
-duration = "500ms"
-match = {{ message = "prepare", to = "{node}", nth = {nth} }}
-"""
+def test_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate_transfer):
+    opposite_transfers = with_script(transfer(10), transfer(10, source="a1", dest="a0"))
+    delay = {"kind": "delay", "amount": "10ms", "at": "100ms", "duration": "500ms"}
 
     # Each transfer is late at a different node, so each locks one account and waits for the other.
-    late = late_prepare("n3", nth=1) + late_prepare("n2", nth=2)
-    run = simulate(ONE_TRANSFER % 10 + opposite_transfer + late, seed=1)
+    run = simulate_transfer(
+        delay | {"match": {"message": "prepare", "to": "n3", "nth": 1}},
+        delay | {"match": {"message": "prepare", "to": "n2", "nth": 2}},
+        overrides=[opposite_transfers],
+    )
+
     assert {event["why"] for event in run.events("voted_no")} == {"a row is locked"}
     assert not run.violated, run.why
     assert final_balances(run) == {"a0": 100, "a1": 100}
@@ -245,12 +254,12 @@ match = {{ message = "prepare", to = "{node}", nth = {nth} }}
     ],
 )
 def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
-    def failed():
-        return failures(simulate(f"two-phase-commit/{experiment}").finished.verdict)
+    def simulate_and_name_failures():
+        return failure_names(simulate(f"two-phase-commit/{experiment}").finished.verdict)
 
-    assert "heuristics-told" not in failed()
+    assert "heuristics-told" not in simulate_and_name_failures()
     with installed(Mutant("two-phase-commit", "untold", (edit,))):
-        assert "heuristics-told" in failed()
+        assert "heuristics-told" in simulate_and_name_failures()
 
 
 def test_transfer_succeeds_after_a_deadlock(simulate):
@@ -266,4 +275,4 @@ def test_missing_commit_messages_fail_the_availability_threshold(simulate):
     )
     with installed(Mutant("two-phase-commit", "commits-when-asked", (skip_commit_message,))):
         run = simulate("two-phase-commit/rows-unlocked")
-    assert failures(run.finished.verdict) == {"availability"}
+    assert failure_names(run.finished.verdict) == {"availability"}

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from chaosctl.history import folder
-from chaosctl.history.folder import StoredRun, read_run
 from chaosctl.history.recorder import Recorder
+from chaosctl.history.stored_run import StoredRun, read_run
 from chaosctl.metrics import measure_all
 
 
@@ -16,32 +16,33 @@ from chaosctl.metrics import measure_all
 def store(tmp_path):
     """Return a function that saves a run in a folder, and reads it back as reports do.
 
-    It takes a `Written` (tests/metrics/written.py) and the content of verdict.json, if the run has a verdict.
+    It takes a `RunBuilder` (tests/metrics/run_builder.py) and the content of verdict.json, if the run has a verdict.
     Keyword arguments go into run.json. Metrics are measured from the recording.
     """
 
-    def stored(written, verdict=None, **about) -> StoredRun:
-        recording = written.recording
-        path = folder.create(tmp_path, recording.info.experiment, 7, "2026-07-01T12:00:00Z")
+    def store_run(builder, verdict=None, **run_json) -> StoredRun:
+        recording = builder.recording
+        path = folder.create_run_folder(tmp_path, recording.info.experiment, 7, "2026-07-01T12:00:00Z")
         recorder = Recorder.to_folder(path)
         for rows, record in (
             (recording.operations, recorder.operation),
             (recording.events, recorder.event),
             (recording.faults, recorder.fault),
-            (written.messages, recorder.message),
+            (builder.messages, recorder.message),
         ):
             for row in rows:
                 record(row)
         recorder.close()
+
         declared = msgspec.to_builtins(recording.info)
-        content = {"seed": 7, "runtime": "simulation", "complete": True, "declared": declared} | about
+        content = {"seed": 7, "runtime": "simulation", "complete": True, "declared": declared} | run_json
         folder.write_json(path / "run.json", content)
         folder.write_json(path / "metrics.json", measure_all(recording).as_json())
         if verdict is not None:
             folder.write_json(path / "verdict.json", verdict)
         return read_run(path)
 
-    return stored
+    return store_run
 
 
 @pytest.fixture(scope="session")

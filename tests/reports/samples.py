@@ -1,29 +1,49 @@
-"""A hand-written failed run, shared by the tests of all report formats.
-
-Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds.
-"""
+"""A hand-written failed run, shared by the tests of all report formats."""
 
 import json
 
 import msgspec
 
-from tests.metrics.written import Written
+from chaosctl.units import NS_PER_MS
+from tests.metrics.run_builder import RunBuilder
 
 HOSTILE_TEXT = "\x1b[2J[red]*n3* <script>|`x`"
 """Has a meaning in every format: a terminal escape, Rich markup, Markdown and HTML."""
 
+DURATION_MS = 10_000
+PARTITION_START_MS = 4000
+PARTITION_END_MS = 6000
+SECOND_LEADER_MS = 4500
+
 
 def failed_run():
-    """Return a recording and its verdict: a partition isolates n1, and two nodes lead the same term."""
-    written = Written().event(0, "n1", "became_leader", term=1).event(4500, "n2", "became_leader", term=1)
-    for at_ms in range(0, 10_000, 50):
-        is_partitioned = 4000 <= at_ms < 6000
-        written.call(at_ms, 5, "fail:temporarily-unavailable" if is_partitioned else "ok", value={"key": HOSTILE_TEXT})
-    written.fault(4000, 6000, "partition", name="split", groups=[["n1"], ["n2", "n3"]])
-    written.message(4400, "n1", "n2", body=msgspec.Raw(json.dumps({"type": "vote", "x": HOSTILE_TEXT}).encode()))
-    written.message(4401, "n1", "n2", "dropped", id=0, why="cut")
-    finding = {"text": f"n1 and n2 led term 1 {HOSTILE_TEXT}", "operations": [0, 1], "events": ["n1/0/0", "n2/0/1"]}
-    verdict = {
+    """Return a `RunBuilder` and its verdict: a partition isolates n1, and two nodes lead the same term."""
+    builder = RunBuilder()
+    builder.event(0, "n1", "became_leader", term=1)
+    builder.event(SECOND_LEADER_MS, "n2", "became_leader", term=1)
+
+    for at_ms in range(0, DURATION_MS, 50):
+        outcome = "fail:temporarily-unavailable" if PARTITION_START_MS <= at_ms < PARTITION_END_MS else "ok"
+        builder.call(at_ms, took_ms=5, outcome=outcome, value={"key": HOSTILE_TEXT})
+    builder.fault(PARTITION_START_MS, PARTITION_END_MS, "partition", name="split", groups=[["n1"], ["n2", "n3"]])
+
+    # Shortly before n2 becomes leader, the partition drops a message to it.
+    builder.message(4400, "n1", "n2", body=msgspec.Raw(json.dumps({"type": "vote", "x": HOSTILE_TEXT}).encode()))
+    builder.message(4401, "n1", "n2", "dropped", id=0, why="cut")
+    return builder, _failed_verdict()
+
+
+def _failed_verdict():
+    """Return a verdict.json with a check of each result, a missed threshold, and one that was not measured."""
+    finding = {
+        "text": f"n1 and n2 led term 1 {HOSTILE_TEXT}",
+        "operations": [0, 1],
+        "events": ["n1/0/0", "n2/0/1"],
+        "messages": [0],
+        "faults": [0],
+        "time_ns": SECOND_LEADER_MS * NS_PER_MS,
+    }
+    return {
         "verdict": "fail",
         "expected": "pass",
         "as_expected": False,
@@ -36,7 +56,7 @@ def failed_run():
             "election-safety": {
                 "valid": "fail",
                 "why": "two leaders in term 1",
-                "evidence": [finding | {"messages": [0], "faults": [0], "time_ns": 4_500_000_000}],
+                "evidence": [finding],
             },
         },
         "thresholds": [
@@ -51,4 +71,3 @@ def failed_run():
             {"metric": "takeover-time", "max": 1, "value": None, "samples": 0, "valid": "unknown", "why": "no crash"},
         ],
     }
-    return written, verdict

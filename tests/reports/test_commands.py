@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 
 
 def assert_suggestion_keeps_the_folder(command):
@@ -16,12 +16,12 @@ def assert_suggestion_keeps_the_folder(command):
     output = CliRunner().invoke(app, [*command.split(), "--results", "my runs"]).output
     assert "chaosctl run " in output, output
     arguments = output.partition("chaosctl run ")[2].splitlines()[0]
-    earlier = set(Path().rglob("verdict.json"))
+    earlier_verdicts = set(Path().rglob("verdict.json"))
 
     CliRunner().invoke(app, ["run", *shlex.split(arguments)])
 
-    written = set(Path().rglob("verdict.json")) - earlier
-    assert {path.parts[0] for path in written} == {"my runs"}
+    new_verdicts = set(Path().rglob("verdict.json")) - earlier_verdicts
+    assert {path.parts[0] for path in new_verdicts} == {"my runs"}
 
 
 @pytest.mark.parametrize(
@@ -31,18 +31,19 @@ def assert_suggestion_keeps_the_folder(command):
         "shrink paxos/one-accepts --tries 1",
     ],
 )
-def test_after_a_search(command, tmp_path, monkeypatch):
+def test_command_suggested_by_a_search_keeps_the_results_folder(command, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert_suggestion_keeps_the_folder(command)
 
 
 @pytest.mark.conformance
-def test_after_a_regression(tmp_path, monkeypatch):
+def test_command_suggested_by_a_regression_keeps_the_results_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    Path("one.toml").write_bytes(find("two-phase-commit/explore").read_bytes())
+    Path("one.toml").write_bytes(find_experiment("two-phase-commit/explore").read_bytes())
     CliRunner().invoke(app, ["report", "--save-baseline", "one.toml"])
     file = Path("one.baseline.json")
     baseline = json.loads(file.read_text())
-    baseline["metrics"]["throughput/all"] = [1e6] * len(baseline["seeds"])
+    baseline["metrics"]["throughput/all"] = [1e6] * len(baseline["seeds"])  # More than any run reaches.
     file.write_text(json.dumps(baseline))
+
     assert_suggestion_keeps_the_folder("run --simulate --baseline one.toml")

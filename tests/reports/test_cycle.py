@@ -14,36 +14,39 @@ import pytest
 from chaosctl.history.importing import import_history
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.planted import PLANTED
+from tests.checkers.planted import PLANTED_ANOMALIES
 from tests.checkers.txn_stores import parse_history
 
 SVG = "{http://www.w3.org/2000/svg}"
 CYCLE_ANOMALIES = ("G-", "G0", "G1c", "G2")
 """Prefixes of Adya's names for the anomalies that are cycles."""
-CYCLES = [(anomaly, level, story) for anomaly, level, story in PLANTED if anomaly.startswith(CYCLE_ANOMALIES)]
+CYCLES = [
+    (anomaly, level, history) for anomaly, level, history in PLANTED_ANOMALIES if anomaly.startswith(CYCLE_ANOMALIES)
+]
 
 
-def svg_of(recording, level="serializable"):
+def draw_cycle(recording, level="serializable"):
     picture = drawing_of(recording, judge_check(level, recording))
     assert picture is not None
     return ET.fromstring(picture)  # noqa: S314 - our own picture.
 
 
 def test_draws_boxes_and_labelled_edges():
-    tree = svg_of(parse_history("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
-    texts = [text.text for text in tree.iter(f"{SVG}text")]
-    assert texts[0].startswith("G2-item: write skew")
-    assert texts[1] == 'T1  process 1: "y" = [], "x" += 1'
-    assert texts[2] == 'rw: T1 read key "y" as [], without the 1 that T2 appended'
-    assert texts[4] == 'and back: rw: T2 read key "x" as [], without the 1 that T1 appended'
+    tree = draw_cycle(parse_history("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
+
+    title, first_box, first_edge, _second_box, back_edge = (text.text for text in tree.iter(f"{SVG}text"))
+    assert title.startswith("G2-item: write skew")
+    assert first_box == 'T1  process 1: "y" = [], "x" += 1'
+    assert first_edge == 'rw: T1 read key "y" as [], without the 1 that T2 appended'
+    assert back_edge == 'and back: rw: T2 read key "x" as [], without the 1 that T1 appended'
 
 
-@pytest.mark.parametrize(("anomaly", "level", "story"), CYCLES)
-def test_every_anomaly_is_described_and_drawn(anomaly, level, story):
-    recording = parse_history(story)
+@pytest.mark.parametrize(("anomaly", "level", "history"), CYCLES)
+def test_every_anomaly_is_described_and_drawn(anomaly, level, history):
+    recording = parse_history(history)
     result = judge_check(level, recording)
     assert result.cycle is not None
-    texts = [text.text for text in svg_of(recording, level).iter(f"{SVG}text")]
+    texts = [text.text for text in draw_cycle(recording, level).iter(f"{SVG}text")]
     assert texts[0].startswith(f"{anomaly}: ")
     assert [text for text in texts[1:] if not text.startswith("T")] == texts[2::2]
     assert len(texts) == 1 + 2 * len(result.cycle.steps)
@@ -58,7 +61,7 @@ def test_keys_are_escaped(tmp_path):
     ]
     path = tmp_path / "history.jsonl"
     path.write_text("".join(json.dumps(row) + "\n" for row in rows))
-    tree = svg_of(import_history(path).recording)
+    tree = draw_cycle(import_history(path).recording)
     assert {element.tag.removeprefix(SVG) for element in tree.iter()} <= {"svg", "rect", "text", "path", "polygon"}
     assert any(hostile in (text.text or "") for text in tree.iter(f"{SVG}text"))
 

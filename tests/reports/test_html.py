@@ -1,8 +1,6 @@
 """A run's HTML page in a real browser: self-contained, accessible, and safe from node output.
 
-Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
-`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back. `failed_run`
-(samples.py) is the source of the expected names and numbers.
+The expected names and numbers come from `failed_run` in samples.py. Times are in milliseconds.
 
 Selectors: `#operations` plots each operation by its latency, `#availability` has a row per node, and
 `svg.lamport` is a diagram with a line per node and an arrow per message.
@@ -18,12 +16,12 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
 from chaosctl.cli.report import report
-from chaosctl.history.folder import StoredRun
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.html import page
-from tests.metrics.written import Written, declare
-from tests.reports.samples import failed_run
+from tests.metrics.run_builder import RunBuilder, make_run_info
+from tests.reports.samples import SECOND_LEADER_MS, failed_run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
@@ -51,12 +49,14 @@ def emulate_media(browser, scheme="light", media=""):
 
 def lossy_run():
     """Return a failure whose finding names a lost message, a late one, and an operation."""
-    written, verdict = failed_run()
-    for at_ms in range(4350, 4500, 10):
-        number = 100 + at_ms
-        written.message(at_ms, "n2", "n3", id=number, body=msgspec.Raw(b'{"type":"beat"}'))
-        written.message(at_ms + (40 if at_ms == 4400 else 2), "n2", "n3", "delivered", id=number)
-    return written, verdict
+    builder, verdict = failed_run()
+    late_message_ms = 4400
+    for at_ms in range(4350, SECOND_LEADER_MS, 10):
+        message_id = 100 + at_ms
+        delay_ms = 40 if at_ms == late_message_ms else 2
+        builder.message(at_ms, "n2", "n3", id=message_id, body=msgspec.Raw(b'{"type":"beat"}'))
+        builder.message(at_ms + delay_ms, "n2", "n3", "delivered", id=message_id)
+    return builder, verdict
 
 
 def test_verdict_comes_first(open_page, store):
@@ -64,8 +64,8 @@ def test_verdict_comes_first(open_page, store):
     lines = browser.find_element(By.TAG_NAME, "main").text.splitlines()
     assert "FAIL" in lines[0]
     assert lines[1] == "election-safety: two leaders in term 1"
-    (following,) = (line for line in lines[:12] if line.startswith("Next: "))
-    assert "chaosctl report --transcript" in following, "the page itself is open already"
+    (next_step,) = (line for line in lines[:12] if line.startswith("Next: "))
+    assert "chaosctl report --transcript" in next_step, "the page itself is open already"
 
 
 def test_threshold_is_marked_next_to_its_metric(open_page, store):
@@ -89,15 +89,15 @@ def test_page_has_no_requests_or_console_errors(open_page, store):
 
 
 def test_node_output_is_escaped(open_page, store):
-    written = Written()
-    written.recording.info = replace(written.recording.info, nodes=("n1", INJECTION, "n3"))
-    written.event(0, INJECTION, "became_leader", term=1)
-    written.call(10, 5, "ok", node=INJECTION, value=INJECTION)
-    written.fault(20, 40, "crash", name=INJECTION, targets=[INJECTION])
+    builder = RunBuilder()
+    builder.recording.info = replace(builder.recording.info, nodes=("n1", INJECTION, "n3"))
+    builder.event(0, INJECTION, "became_leader", term=1)
+    builder.call(10, 5, "ok", node=INJECTION, value=INJECTION)
+    builder.fault(20, 40, "crash", name=INJECTION, targets=[INJECTION])
     finding = {"text": INJECTION, "operations": [0], "time_ns": 10_000_000}
     check = {"valid": "fail", "why": INJECTION, "evidence": [finding]}
     browser = open_page(
-        store(written, {"verdict": "fail", "why": INJECTION, "reasons": [INJECTION], "checks": {INJECTION: check}})
+        store(builder, {"verdict": "fail", "why": INJECTION, "reasons": [INJECTION], "checks": {INJECTION: check}})
     )
     assert browser.title == "fail: by-hand"
     assert INJECTION in browser.find_element(By.CLASS_NAME, "reason").text
@@ -106,8 +106,8 @@ def test_node_output_is_escaped(open_page, store):
 
 
 def test_outcomes_differ_in_shape(open_page, store):
-    written = Written().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
-    browser = open_page(store(written))
+    builder = RunBuilder().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
+    browser = open_page(store(builder))
     points = [browser.find_element(By.CSS_SELECTOR, f"#operations .{kind} path") for kind in ("ok", "fail", "info")]
     # An SVG path begins with its position, "M x y". The rest is its shape.
     shapes = {point.get_attribute("d").lstrip("M0123456789. ") for point in points}
@@ -115,7 +115,7 @@ def test_outcomes_differ_in_shape(open_page, store):
 
 
 def test_latency_has_a_logarithmic_axis(open_page, store):
-    browser = open_page(store(Written().call(0, 1, "ok").call(200, 10, "ok").call(400, 100, "ok")))
+    browser = open_page(store(RunBuilder().call(0, 1, "ok").call(200, 10, "ok").call(400, 100, "ok")))
     fast, middle, slow = (point.rect["y"] for point in browser.find_elements(By.CSS_SELECTOR, "#operations .ok path"))
     assert fast - middle == pytest.approx(middle - slow, abs=1)
     label = browser.find_element(By.XPATH, "//*[@id='operations']/*[.='10 ms']").rect
@@ -123,12 +123,12 @@ def test_latency_has_a_logarithmic_axis(open_page, store):
 
 
 def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
-    written = Written().call(0, 5, "ok", node="n1").call(10, 5, "ok", node="n2").call(3000, 5, "info", node="n2")
-    rows = open_page(store(written)).find_elements(By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text")
+    builder = RunBuilder().call(0, 5, "ok", node="n1").call(10, 5, "ok", node="n2").call(3000, 5, "info", node="n2")
+    rows = open_page(store(builder)).find_elements(By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text")
     assert [row.text for row in rows] == ["all nodes", "n2"]
 
 
-def test_diagram_marks_lost_and_late_messages_and_zooms(open_page, store):
+def test_diagram_marks_lost_and_late_messages(open_page, store):
     browser = open_page(store(*lossy_run()))
     (lost,) = browser.find_elements(By.CSS_SELECTOR, ".message.lost.named:has(.cross)")
     tooltip = lost.find_element(By.TAG_NAME, "title").get_attribute("textContent")
@@ -138,22 +138,26 @@ def test_diagram_marks_lost_and_late_messages_and_zooms(open_page, store):
     assert float(end) == float(lane.get_attribute("y")) + 6, "the cross is on the line of the node that did not get it"
     assert len(browser.find_elements(By.CSS_SELECTOR, ".message.late")) == 1
 
+
+def test_keys_zoom_and_pan_a_diagram(open_page, store):
+    browser = open_page(store(*lossy_run()))
+
     # A viewBox is "x y width height": zooming changes the width, and panning changes x.
     picture = browser.find_element(By.CSS_SELECTOR, "svg.lamport:has(.lost)")
-    whole = picture.get_dom_attribute("viewBox")
+    original_view = picture.get_dom_attribute("viewBox")
     picture.send_keys("+")
     assert float(picture.get_dom_attribute("viewBox").split()[2]) == 500
     picture.send_keys(Keys.ARROW_RIGHT)
     assert float(picture.get_dom_attribute("viewBox").split()[0]) == 375
     picture.send_keys("0")
-    assert picture.get_dom_attribute("viewBox") == whole
+    assert picture.get_dom_attribute("viewBox") == original_view
 
 
 def test_earlier_diagrams_are_collapsed(open_page, store):
-    written, verdict = lossy_run()
-    written.message(1000, "n1", "n2", id=1).message(1002, "n1", "n2", "delivered", id=1)
+    builder, verdict = lossy_run()
+    builder.message(1000, "n1", "n2", id=1).message(1002, "n1", "n2", "delivered", id=1)
     verdict["checks"]["election-safety"]["evidence"].insert(0, {"text": "early", "time_ns": 1_000_000_000})
-    pictures = open_page(store(written, verdict)).find_elements(By.CSS_SELECTOR, "svg.lamport")
+    pictures = open_page(store(builder, verdict)).find_elements(By.CSS_SELECTOR, "svg.lamport")
     times = [picture.find_element(By.CLASS_NAME, "axis").get_attribute("textContent") for picture in pictures]
     assert [picture.is_displayed() for picture in pictures] == [True, False]
     assert [text[0] for text in times] == ["4", "9"], "4.3 s comes before 0.99 s"
@@ -186,20 +190,20 @@ def test_controls_are_reachable_by_tab(open_page, store):
     for _ in range(60):
         webdriver.ActionChains(browser).send_keys(Keys.TAB).perform()
         reached.add(browser.execute_script("return document.activeElement.outerHTML.slice(0, 80)"))
-    wanted = browser.execute_script(
+    controls = browser.execute_script(
         "return [...document.querySelectorAll('button, summary, svg.lamport, .wide, .scroll')]"
         ".filter((e) => e.checkVisibility() && !e.closest('details:not([open]) > :not(summary)'))"
         ".filter((e) => e.matches('[tabindex], button, summary')).map((e) => e.outerHTML.slice(0, 80))"
     )
-    assert wanted
-    assert set(wanted) <= reached
+    assert controls
+    assert set(controls) <= reached
 
 
 def test_dark_mode_is_not_printed(open_page, store):
     browser = open_page(store(*failed_run()))
     backgrounds = []
-    for shown in ({"scheme": "light"}, {"scheme": "dark"}, {"scheme": "dark", "media": "print"}):
-        emulate_media(browser, **shown)
+    for media in ({"scheme": "light"}, {"scheme": "dark"}, {"scheme": "dark", "media": "print"}):
+        emulate_media(browser, **media)
         backgrounds.append(browser.find_element(By.TAG_NAME, "body").value_of_css_property("background-color"))
     emulate_media(browser)
     assert backgrounds == ["rgba(255, 255, 255, 1)", "rgba(22, 24, 28, 1)", "rgba(255, 255, 255, 1)"]
@@ -207,7 +211,7 @@ def test_dark_mode_is_not_printed(open_page, store):
 
 @pytest.mark.conformance
 def test_large_run_stays_small_and_opens_quickly(open_page):
-    recording = Recording(declare())
+    recording = Recording(make_run_info())
     for number in range(100_000):
         client = {"f": "read", "process": number % 20, "client": f"c{number % 20}", "node": "n1"}
         called = {"index": 2 * number, "time": 100_000 * number}
@@ -217,8 +221,8 @@ def test_large_run_stays_small_and_opens_quickly(open_page):
             Operation(index=2 * number + 1, time=called["time"] + 50_000, type=outcome, **client),
         ]
     browser = open_page(StoredRun(Path("somewhere"), {}, recording, None, None))
-    took_ms = browser.execute_script("const [t] = performance.getEntriesByType('navigation'); return t.loadEventEnd")
-    assert 0 < took_ms < 3000
+    load_ms = browser.execute_script("const [t] = performance.getEntriesByType('navigation'); return t.loadEventEnd")
+    assert 0 < load_ms < 3000
     assert len(browser.page_source.encode()) < 5_000_000
     assert len(browser.find_elements(By.CSS_SELECTOR, "#operations .info path")) == 1, "a rare result is never dropped"
     assert "14,286 failed" in browser.find_element(By.CSS_SELECTOR, ".wide:has(#operations) ~ figcaption").text
@@ -227,8 +231,8 @@ def test_large_run_stays_small_and_opens_quickly(open_page):
 def test_narrow_screen_stays_readable(open_page, store):
     browser = open_page(store(*lossy_run()))
     browser.set_window_size(500, 900)  # The narrowest window that Chromium makes.
-    shown = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
-    fits, width = browser.execute_script(shown, browser.find_element(By.ID, "nodes"))
+    script = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
+    fits, width = browser.execute_script(script, browser.find_element(By.ID, "nodes"))
     browser.set_window_size(1200, 900)
     assert fits
     assert width >= 640

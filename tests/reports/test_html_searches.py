@@ -18,7 +18,7 @@ max = 0.000001
 
 
 @pytest.fixture
-def page(browser, tmp_path):
+def open_page_of(browser, tmp_path):
     """Return a function that runs a command with --html, and opens its page."""
 
     def invoke(command, *options):
@@ -37,8 +37,8 @@ def page(browser, tmp_path):
     return invoke
 
 
-def test_comparison_has_table_and_plots(page):
-    browser = page("compare", "--vary", "system.nodes=3,5", "--seeds", "6")
+def test_comparison_has_table_and_plots(open_page_of):
+    browser = open_page_of("compare", "--vary", "system.nodes=3,5", "--seeds", "6")
     heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, "section > .wide thead th")]
     assert len(heads) == 3
     assert heads[2] == "nodes=5 ✗ failed"
@@ -53,8 +53,8 @@ def test_comparison_has_table_and_plots(page):
     assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
 
 
-def test_sweep_shows_failures_and_metrics(page):
-    browser = page("sweep", "--seeds", "4", "--workers", "1")
+def test_sweep_shows_failures_and_metrics(open_page_of):
+    browser = open_page_of("sweep", "--seeds", "4", "--workers", "1")
     assert "4 of 4 seeds failed" in browser.find_element(By.CLASS_NAME, "reason").text
     assert "latency-p99" in browser.find_element(By.CSS_SELECTOR, "table.texts").text
     assert browser.find_elements(By.CSS_SELECTOR, "rect.spread")
@@ -62,8 +62,8 @@ def test_sweep_shows_failures_and_metrics(page):
     assert browser.find_elements(By.ID, "operations")
 
 
-def test_exploration_shows_coverage_by_place(page):
-    browser = page("explore", "--limit", "5", "--workers", "1")
+def test_exploration_shows_coverage_by_place(open_page_of):
+    browser = open_page_of("explore", "--limit", "5", "--workers", "1")
     bars = browser.find_elements(By.XPATH, "//section[h2[contains(., 'by place')]]//tr")
     assert bars, "without failures, the coverage must not be collapsed"
     assert sum(int(row.find_element(By.CSS_SELECTOR, "td:last-child").text) for row in bars) >= 5

@@ -1,7 +1,6 @@
 """JUnit XML is well-formed, and fails exactly if the exit code is not 0.
 
-The `store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
-`failed_run` (samples.py) is the source of the expected names and numbers. `Written()` is an empty recording.
+The expected names and numbers come from `failed_run` in samples.py.
 """
 
 from xml.etree import ElementTree as ET
@@ -10,22 +9,22 @@ import pytest
 
 from chaosctl.cli.report import report
 from chaosctl.reports import junit
-from tests.metrics.written import Written
+from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 
 
-def parsed(run):
+def render_and_parse(run):
     return ET.fromstring(junit.render(run))  # noqa: S314 - our own document.
 
 
-def cases(run):
+def results_by_case(run):
     """Return what each case holds, by name: failure, error, skipped or system-out."""
-    return {case.get("name"): [part.tag for part in case] for case in parsed(run).iter("testcase")}
+    return {case.get("name"): [part.tag for part in case] for case in render_and_parse(run).iter("testcase")}
 
 
 def test_one_case_per_check_and_threshold(store):
-    found = cases(store(*failed_run()))
-    assert found == {
+    results = results_by_case(store(*failed_run()))
+    assert results == {
         "verdict": ["failure"],
         "election-safety": ["failure"],
         "progress": ["skipped"],
@@ -36,27 +35,27 @@ def test_one_case_per_check_and_threshold(store):
 
 
 def test_totals_match_the_cases(store):
-    suites = parsed(store(*failed_run()))
+    suites = render_and_parse(store(*failed_run()))
     for element in (suites, suites.find("testsuite")):
         counts = {name: element.get(name) for name in ("tests", "failures", "errors", "skipped")}
         assert counts == {"tests": "6", "failures": "3", "errors": "0", "skipped": "2"}
 
 
 def test_node_output_is_valid_xml(store):
-    failure = next(parsed(store(*failed_run())).iterfind(".//testcase[@name='election-safety']/failure"))
+    failure = next(render_and_parse(store(*failed_run())).iterfind(".//testcase[@name='election-safety']/failure"))
     assert "<script>" in failure.text
     assert "\\x1b[2J" in failure.text
 
 
 def test_expected_failure_passes(store):
-    written, verdict = failed_run()
-    run = store(written, verdict | {"expected": "fail", "as_expected": True, "exit_code": 0})
-    assert cases(run)["verdict"] == ["system-out"]
+    builder, verdict = failed_run()
+    run = store(builder, verdict | {"expected": "fail", "as_expected": True, "exit_code": 0})
+    assert results_by_case(run)["verdict"] == ["system-out"]
 
 
 @pytest.mark.parametrize("verdict", [None, {"verdict": "unknown", "as_expected": False, "exit_code": 4}])
 def test_unknown_verdict_is_an_error(store, verdict):
-    assert cases(store(Written(), verdict))["verdict"] == ["error"]
+    assert results_by_case(store(RunBuilder(), verdict))["verdict"] == ["error"]
 
 
 def test_xml_is_saved_in_the_run_folder(store, capsys):
@@ -67,4 +66,4 @@ def test_xml_is_saved_in_the_run_folder(store, capsys):
 
 
 def test_interrupted_run_is_an_error(store):
-    assert cases(store(Written(), {"verdict": "pass"}, complete=False))["verdict"] == ["error"]
+    assert results_by_case(store(RunBuilder(), {"verdict": "pass"}, complete=False))["verdict"] == ["error"]

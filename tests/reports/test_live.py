@@ -1,6 +1,6 @@
 """How the live display describes blocked links.
 
-`cut` has a (source, destination) pair for each blocked direction. `╫` blocks both directions, and `↛` one.
+`blocked` has a (source, destination) pair for each blocked direction. `╫` blocks both directions, and `↛` one.
 """
 
 import pytest
@@ -15,7 +15,7 @@ def both_ways(*pairs):
 
 
 @pytest.mark.parametrize(
-    ("nodes", "cut", "expected"),
+    ("nodes", "blocked", "expected"),
     [
         ("n1 n2 n3", set(), ""),
         ("n1 n2 n3", both_ways(("n1", "n2"), ("n1", "n3")), "n1 ╫ n2 n3"),
@@ -25,6 +25,7 @@ def both_ways(*pairs):
         ("n1 n2 n3", {("n1", "n2")}, "n1 ↛ n2"),
         ("n1 n2 n3", both_ways(("n1", "n2")) | {("n3", "n1")}, "n1 ╫ n2, n3 ↛ n1"),
     ],
+    ids=["no partition", "isolated node", "three sides", "two sides", "bridge", "one-way", "mixed"],
 )
-def test_partition_is_shown_by_sides_or_links(nodes, cut, expected):
-    assert links_text(nodes.split(), cut) == expected
+def test_partition_is_shown_by_sides_or_links(nodes, blocked, expected):
+    assert links_text(nodes.split(), blocked) == expected

@@ -1,8 +1,6 @@
 """A run's report in the terminal, as Markdown and as JSON.
 
-Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
-`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back. `failed_run`
-(samples.py) is the source of the expected names and numbers.
+The expected names and numbers come from `failed_run` in samples.py. Times are in milliseconds.
 """
 
 import io
@@ -14,20 +12,21 @@ from rich.console import Console
 
 from chaosctl.cli.report import report
 from chaosctl.errors import BadInput
-from chaosctl.history.folder import read_run
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports import document, junit, markdown, terminal
+from chaosctl.reports.evidence import MAX_ROWS
 from chaosctl.reports.html import page
 from tests.logs import write_log
-from tests.metrics.written import Written
+from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 
 
-def terminal_report(run, width=80, encoding="utf-8", *, is_whole=False, **options):
-    """Return what a terminal shows. `is_whole` asks for the full report, and `options` go to Rich's console."""
+def terminal_report(run, width=80, encoding="utf-8", *, show_all=False, **options):
+    """Return what a terminal shows. `show_all` asks for the full report, and `options` go to Rich's console."""
     raw = io.BytesIO()
     file = io.TextIOWrapper(raw, encoding=encoding, errors="backslashreplace")
     console = Console(file=file, width=width, highlight=False, **options)
-    terminal.render(run, console, is_whole=is_whole)
+    terminal.render(run, console, show_all=show_all)
     file.flush()
     return raw.getvalue().decode(encoding)
 
@@ -47,8 +46,8 @@ def test_verdict_comes_first(store):
 def test_worst_checks_come_first(store):
     text = unwrapped(terminal_report(store(*failed_run())))
     order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: terms-grow"]
-    places = [text.index(line) for line in order]
-    assert places == sorted(places)
+    positions = [text.index(line) for line in order]
+    assert positions == sorted(positions)
 
 
 def test_value_is_not_rounded_up_to_its_threshold(store):
@@ -58,10 +57,10 @@ def test_value_is_not_rounded_up_to_its_threshold(store):
 
 
 def test_threshold_names_its_type(store):
-    written, verdict = failed_run()
+    builder, verdict = failed_run()
     of_type = {"metric": "abort-rate", "type": "check-back", "phase": "faults"}
     verdict["thresholds"].append(of_type | {"max": 0.5, "value": 0.75, "samples": 8, "valid": "fail"})
-    text = unwrapped(terminal_report(store(written, verdict)))
+    text = unwrapped(terminal_report(store(builder, verdict)))
     assert "abort-rate check-back (faults) 0.75, threshold: at most 0.5 (8 samples)" in text
 
 
@@ -74,7 +73,7 @@ def test_evidence_has_expectation_findings_and_fault(store):
 
 
 def test_full_report_shows_log_rows(store):
-    text = unwrapped(terminal_report(store(*failed_run()), width=400, is_whole=True))
+    text = unwrapped(terminal_report(store(*failed_run()), width=400, show_all=True))
     assert "operation 0: 0.000 s c0 at n1: read" in text
     assert text.count("operation 0:") == 1, "an operation named by both of its rows is shown once"
     assert "event n2/0/1: 4.500 s n2 became_leader term 1" in text
@@ -93,10 +92,10 @@ def test_report_respects_width_and_encoding(store, width, encoding):
 
 
 def test_metric_names_wrap_at_hyphens(store):
-    lines = terminal_report(store(*failed_run()), width=50, is_whole=True).splitlines()
-    at = next(number for number, line in enumerate(lines) if line.startswith("longest-"))
-    assert lines[at].split()[0] == "longest-"
-    assert lines[at + 1].split()[0] == "unavailability"
+    lines = terminal_report(store(*failed_run()), width=50, show_all=True).splitlines()
+    line_number = next(number for number, line in enumerate(lines) if line.startswith("longest-"))
+    assert lines[line_number].split()[0] == "longest-"
+    assert lines[line_number + 1].split()[0] == "unavailability"
 
 
 @pytest.mark.parametrize(
@@ -112,12 +111,12 @@ def test_metric_names_wrap_at_hyphens(store):
 )
 def test_busy_machine_is_reported(store, render):
     why = "The machine was busy: messages arrived 0.7 ms late on average."
-    found = {"verdict": "pass", "as_expected": True, "why": "1 check passed", "disturbance": why}
-    run = store(Written().call(0, 5), found)
+    verdict = {"verdict": "pass", "as_expected": True, "why": "1 check passed", "disturbance": why}
+    run = store(RunBuilder().call(0, 5), verdict)
     text = render(run)
     assert text.count(why) == 1
     assert "disturbed" in text.casefold() or "disturbance" in text
-    assert "disturb" not in terminal_report(store(Written().call(0, 5), found | {"disturbance": ""}))
+    assert "disturb" not in terminal_report(store(RunBuilder().call(0, 5), verdict | {"disturbance": ""}))
 
 
 def test_terminal_escapes_node_output(store):
@@ -136,50 +135,51 @@ def test_no_color_keeps_all_text(store, monkeypatch):
 
 
 def test_unfinished_run_has_no_verdict(store):
-    written, _ = failed_run()
-    run = store(written, complete=False)
+    builder, _ = failed_run()
+    run = store(builder, complete=False)
     for text in (terminal_report(run), markdown.render(run)):
         assert "NO VERDICT" in text
         assert "did not finish" in text
 
 
 def test_expected_failure_is_marked(store):
-    written, verdict = failed_run()
-    run = store(written, verdict | {"expected": "fail", "as_expected": True})
+    builder, verdict = failed_run()
+    run = store(builder, verdict | {"expected": "fail", "as_expected": True})
     assert "as expected" in terminal_report(run).splitlines()[0]
-    run = store(written, verdict | {"expected": "fail", "as_expected": False})
+    run = store(builder, verdict | {"expected": "fail", "as_expected": False})
     assert "not as expected" in terminal_report(run).splitlines()[0]
 
 
 def test_problems_list_idle_faults_and_bad_nodes(store):
-    written, verdict = failed_run()
-    written.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")
-    written.recording.faults[-1].phase = "never"
-    text = unwrapped(terminal_report(store(written, verdict, problems={"n2": {"malformed-line": 3}}), width=200))
+    builder, verdict = failed_run()
+    builder.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")
+    builder.recording.faults[-1].phase = "never"
+    text = unwrapped(terminal_report(store(builder, verdict, problems={"n2": {"malformed-line": 3}}), width=200))
     assert 'Fault "nap" had no effect. It ended at 7.100 s.' in text
     assert 'Fault "boom" did not start: no leader.' in text
     assert "n2: malformed-line 3x" in text
 
 
 def test_metrics_table_has_phases_and_sides(store):
-    written, verdict = failed_run()
-    run = store(written, verdict)
-    line = next(line for line in terminal_report(run, 200, is_whole=True).splitlines() if "1 s, minority" in line)
+    builder, verdict = failed_run()
+    run = store(builder, verdict)
+    line = next(line for line in terminal_report(run, 200, show_all=True).splitlines() if "1 s, minority" in line)
     assert line.split() == ["availability", "in", "1", "s,", "minority", "side", "0", "%", "0", "%"]
 
 
 def test_long_evidence_is_truncated(store):
-    written, verdict = failed_run()
-    verdict["checks"]["election-safety"]["evidence"][0]["operations"] = list(range(0, 400, 2))
-    text = terminal_report(store(written, verdict), width=200, is_whole=True)
-    assert "and 190 more" in text
+    builder, verdict = failed_run()
+    invocations = list(range(0, 400, 2))  # Every other row of the history is a completion.
+    verdict["checks"]["election-safety"]["evidence"][0]["operations"] = invocations
+    text = terminal_report(store(builder, verdict), width=200, show_all=True)
+    assert f"and {len(invocations) - MAX_ROWS} more" in text
 
 
 def test_missing_rows_are_ignored(store):
-    written, verdict = failed_run()
-    found = {"text": "gone", "operations": [9999], "events": ["x/0/9"], "messages": [77], "faults": [8]}
-    verdict["checks"]["election-safety"]["evidence"] = [found]
-    assert "gone" in terminal_report(store(written, verdict))
+    builder, verdict = failed_run()
+    finding = {"text": "gone", "operations": [9999], "events": ["x/0/9"], "messages": [77], "faults": [8]}
+    verdict["checks"]["election-safety"]["evidence"] = [finding]
+    assert "gone" in terminal_report(store(builder, verdict))
 
 
 def test_a_damaged_message_log_hides_no_verdict(store):
@@ -190,17 +190,21 @@ def test_a_damaged_message_log_hides_no_verdict(store):
     assert "invalid row" in text
 
 
-def test_two_runs_are_side_by_side_if_they_fit(store):
+@pytest.mark.parametrize(("width", "is_side_by_side"), [(140, True), (80, False)], ids=["wide", "narrow"])
+def test_two_runs_are_side_by_side_if_they_fit(store, width, is_side_by_side):
     failed = store(*failed_run())
-    passed = store(Written().call(0, 5), {"verdict": "pass", "why": "all held"})
-    for width, beside in ((140, True), (80, False)):
-        file = io.StringIO()
-        terminal.side_by_side([failed, passed], Console(file=file, width=width, highlight=False))
-        text = file.getvalue()
-        assert ("PASS" in text.splitlines()[0]) == beside
-        assert "election-safety: two leaders in term 1" in text
-        assert "PASS" in text
-        assert max(len(line) for line in text.splitlines() if beside or "chaosctl report" not in line) <= width
+    passed = store(RunBuilder().call(0, 5), {"verdict": "pass", "why": "all held"})
+    file = io.StringIO()
+
+    terminal.side_by_side([failed, passed], Console(file=file, width=width, highlight=False))
+
+    text = file.getvalue()
+    assert ("PASS" in text.splitlines()[0]) == is_side_by_side
+    assert "election-safety: two leaders in term 1" in text
+    assert "PASS" in text
+    # A command is wrapped only where it must stay inside a column.
+    wrapped_lines = [line for line in text.splitlines() if is_side_by_side or "chaosctl report" not in line]
+    assert max(map(len, wrapped_lines)) <= width
 
 
 def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
@@ -244,21 +248,21 @@ def test_the_report_command_prints_the_newest_run(store, capsys):
 
 
 def test_a_run_without_faults_has_one_column_of_metrics(store):
-    run = store(Written().call(0, 5), {"verdict": "pass"})
+    run = store(RunBuilder().call(0, 5), {"verdict": "pass"})
     lines = [line for line in terminal_report(run).splitlines() if line.startswith("availability in")]
     assert [row.split() for row in lines] == [["availability", "in", "1", "s", "100", "%"]]
 
 
 def test_evidence_does_not_repeat_the_time(store):
-    written, verdict = failed_run()
+    builder, verdict = failed_run()
     verdict["checks"]["election-safety"]["evidence"] = [
         {"text": "n1 led at 4.500 s", "untimed_text": "n1 led", "time_ns": 4_500_000_000}
     ]
-    assert terminal_report(store(written, verdict)).count("4.500 s") == 1
+    assert terminal_report(store(builder, verdict)).count("4.500 s") == 1
 
 
 def test_a_threshold_line_marks_a_lower_bound(store):
-    written, verdict = failed_run()
+    builder, verdict = failed_run()
     bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "valid": "fail"}
     verdict["thresholds"].append(bound)
-    assert "recovery-time >= 2" in unwrapped(terminal_report(store(written, verdict)))
+    assert "recovery-time >= 2" in unwrapped(terminal_report(store(builder, verdict)))

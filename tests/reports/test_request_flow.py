@@ -3,8 +3,7 @@
 The application is a shop: a client orders at the API, and a worker pays in the database. "A" and "B" are the
 IDs of requests. An exchange is a group of messages on one connection, here a transaction.
 
-Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
-`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+Times are in milliseconds.
 """
 
 import io
@@ -12,17 +11,17 @@ import io
 import pytest
 from rich.console import Console
 
-from chaosctl.history.exploration import EXPLORATION, Exploration, Finding
+from chaosctl.history.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
 from chaosctl.history.folder import write_json
 from chaosctl.history.request_flow import request_flow
 from chaosctl.reports import markdown, terminal
-from chaosctl.reports.html import page
-from chaosctl.reports.request_text import request_lines
+from chaosctl.reports.html import page, sequence
+from chaosctl.reports.request_text import MAX_COLUMNS, request_lines
 from chaosctl.reports.symbols import ASCII
-from tests.metrics.written import Written
+from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
 
-FAILED = {
+FAILED_VERDICT = {
     "verdict": "fail",
     "checks": {"effects": {"valid": "fail", "evidence": [{"text": "paid twice", "operations": [1]}]}},
 }
@@ -30,11 +29,11 @@ FAILED = {
 
 def shop():
     """Return a recording in which the API has accepted order A."""
-    run = Written(placement={"api": ("api",), "db": ("db",), "worker": ("worker-1", "worker-2")})
+    run = RunBuilder(placement={"api": ("api",), "db": ("db",), "worker": ("worker-1", "worker-2")})
     return run.call(100, 5, f="order", value="A").message(100, "c0", "api", type="order", ids=("A",))
 
 
-def pay(run, at_ms, request="A", worker="worker-1", insert="INSERT payments"):
+def add_payment(run, at_ms, request="A", worker="worker-1", insert="INSERT payments"):
     """Add a transaction in which only the INSERT has the ID."""
     exchange = {"connection": 1, "exchange": at_ms}
     for label in ("BEGIN", "UPDATE accounts", insert, "COMMIT"):
@@ -46,10 +45,10 @@ def pay(run, at_ms, request="A", worker="worker-1", insert="INSERT payments"):
 def paid_twice(insert="INSERT payments"):
     """Return a recording in which the answer to A's commit is lost, B is paid, and another worker pays A again."""
     run = shop()
-    pay(run, 110, insert=insert)
+    add_payment(run, 110, insert=insert)
     run.fault(111, 111, "reset").message(111, "", "", "dropped", id=run.messages[-1].id, faults=[0])
-    pay(run, 120, request="B", insert="INSERT others")
-    pay(run, 130, worker="worker-2", insert=insert)
+    add_payment(run, 120, request="B", insert="INSERT others")
+    add_payment(run, 130, worker="worker-2", insert=insert)
     return run
 
 
@@ -72,8 +71,8 @@ def test_text_shows_the_transactions_of_one_request_with_the_fault_and_what_was_
 
 def test_crash_between_two_messages_has_its_own_line():
     run = shop().fault(10, 20, "pause", targets=["db"]).fault(115, 118, targets=["worker-1"])
-    pay(run, 110)
-    pay(run, 130)
+    add_payment(run, 110)
+    add_payment(run, 130)
     assert lines_of(run)[4] == "x worker-1 was killed at 0.115 s"
 
 
@@ -81,7 +80,7 @@ def test_crash_between_two_messages_has_its_own_line():
 def test_id_from_the_answer_belongs_to_the_same_request(request_id):
     run = shop()
     run.recording.operations[1].value = "chosen"
-    pay(run, 110, request="chosen")
+    add_payment(run, 110, request="chosen")
     assert len(lines_of(run, request_id)) == 4
 
 
@@ -102,18 +101,20 @@ def test_unknown_request_has_no_lines():
 def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
     run = paid_twice(insert=HOSTILE_TEXT * 20)
     for at_ms in range(200, 400):
-        pay(run, at_ms)
+        add_payment(run, at_ms)
+
     lines = lines_of(run)
-    html = page.render(store(run, FAILED))
+    html = page.render(store(run, FAILED_VERDICT))
+
     assert len(lines) <= 16
-    assert all(len(line) <= 78 and line.isprintable() for line in lines)
+    assert all(len(line) <= MAX_COLUMNS and line.isprintable() for line in lines)
     assert any("connection reset" in line for line in lines)
-    assert html.count('class="shaft"') == 40
+    assert html.count('class="shaft"') == sequence.MAX_STEPS
     assert html.count("<script>") == 1  # The page's own.
 
 
 def test_every_report_of_a_failed_run_shows_the_request(store):
-    run = store(paid_twice(), FAILED)
+    run = store(paid_twice(), FAILED_VERDICT)
     screen = io.StringIO()
     terminal.render(run, Console(file=screen, width=80))
     for report in (screen.getvalue(), markdown.render(run), page.render(run)):
@@ -126,7 +127,7 @@ def test_every_report_of_a_failed_run_shows_the_request(store):
 def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(store):
     run = store(paid_twice(), {"verdict": "pass"})
     texts = dict.fromkeys(("title", "why", "observed", "file"), HOSTILE_TEXT)
-    exploration = Exploration(
+    exploration = ApplicationExploration(
         **dict.fromkeys(("experiment", "folder", "why"), HOSTILE_TEXT),
         **dict.fromkeys(("messages", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),
         verdict="fail",
@@ -137,7 +138,9 @@ def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(st
         gaps=[HOSTILE_TEXT],
         not_tested=[],
     )
-    write_json(run.folder / EXPLORATION, exploration)
+    write_json(run.folder / EXPLORATION_FILE, exploration)
+
     html = page.render(run)
+
     assert html.count('class="picture sequence"') == 2
     assert not any(text in html for text in ("PASS", "<script>", "\x1b"))

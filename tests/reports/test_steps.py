@@ -1,20 +1,19 @@
-"""The fault table of a stepwise run.
+"""The fault table of a stepwise run, which applies one fault at a time and waits for recovery after each.
 
-A stepwise run applies one fault at a time, and waits for recovery after each. Recordings are built by hand with
-`Written` (tests/metrics/written.py), whose times are in milliseconds. The value of a read is `[key, value]`.
+Times are in milliseconds. The value of a read is `[key, value]`.
 """
 
 import pytest
 
 from chaosctl.reports.steps import step_rows
-from tests.metrics.written import Written
+from tests.metrics.run_builder import RunBuilder
 
 
 @pytest.mark.parametrize(
     ("later_read", "afterwards"), [("ok", "recovered within 0.5 s"), ("info:crash", "old data stayed unreadable")]
 )
 def test_service_has_not_recovered_if_an_old_key_is_never_read_again(later_read, afterwards):
-    run = Written(is_stepwise=True).fault(1000, 1500, "pause").fault(3000, 3500, "crash")
+    run = RunBuilder(is_stepwise=True).fault(1000, 1500, "pause").fault(3000, 3500, "crash")
     run.event(2000, "", "step_ended", "runner", fault="pause", has_recovered=True)
     run.event(4000, "", "step_ended", "runner", fault="crash", has_recovered=True)
 

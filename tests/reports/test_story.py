@@ -1,7 +1,6 @@
 """The story of a run: the opening of its report, which names the system, faults, leader changes and outages.
 
-Each test builds a recording by hand with `Written`, whose times are in milliseconds. The `store` fixture saves it
-with a verdict as a run folder, and reads that folder back.
+Each test builds a recording by hand, with times in milliseconds, and compares the sentences word by word.
 """
 
 import io
@@ -12,11 +11,11 @@ import pytest
 from rich.console import Console
 
 from chaosctl.reports import terminal
-from chaosctl.reports.evidence import evidence
+from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.text_timeline import timeline
-from tests.metrics.written import END_MS, GRACE_MS, MS, Written
+from tests.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}
 UNKNOWN = PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4}
@@ -28,68 +27,68 @@ OPERATION_TIMES_MS = range(0, LOAD_END_MS, 10)
 REFUSED = "fail:temporarily-unavailable"
 
 
-def with_load(written, outage_ms=range(0)):
+def add_workload(builder, outage_ms=range(0)):
     """Add an operation every 10 ms. Those that begin during the outage fail, and the others succeed."""
     for at_ms in OPERATION_TIMES_MS:
-        written.call(at_ms, took_ms=2, outcome=REFUSED if at_ms in outage_ms else "ok")
-    return written
+        builder.call(at_ms, took_ms=2, outcome=REFUSED if at_ms in outage_ms else "ok")
+    return builder
 
 
 def test_leader_crash_names_successor_and_outage(store):
-    written = with_load(Written(), outage_ms=range(FAULT_START_MS, FAULT_START_MS + 150))
-    written.event(1, "n2", "became_leader", term=1)
-    written.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n2"])
-    written.event(FAULT_START_MS + 120, "n1", "became_leader", term=2)
-    assert story_of(store(written, PASS)).happened == (
+    builder = add_workload(RunBuilder(), outage_ms=range(FAULT_START_MS, FAULT_START_MS + 150))
+    builder.event(1, "n2", "became_leader", term=1)
+    builder.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n2"])
+    builder.event(FAULT_START_MS + 120, "n1", "became_leader", term=2)
+    assert story_of(store(builder, PASS)).narrative == (
         "n2, the leader, was killed at 1.000 s. n1 took over after 120 ms."
         " Clients got no successful answer for up to 152 ms. n2 restarted at 2.000 s."
     )
 
 
-def partitioned():
+def run_with_isolated_node():
     """Return a run in which a partition isolates n3, whose clients get no answer until it heals."""
-    written = Written(leader_event=None)
-    written.fault(FAULT_START_MS, FAULT_END_MS, "partition", groups=[["n1", "n2"], ["n3"]])
+    builder = RunBuilder(leader_event=None)
+    builder.fault(FAULT_START_MS, FAULT_END_MS, "partition", groups=[["n1", "n2"], ["n3"]])
     for at_ms in OPERATION_TIMES_MS:
         is_isolated = FAULT_START_MS <= at_ms < FAULT_END_MS
-        written.call(at_ms, took_ms=2, node="n1")
-        written.call(at_ms, took_ms=2, node="n3", outcome=REFUSED if is_isolated else "ok")
-    return written
+        builder.call(at_ms, took_ms=2, node="n1")
+        builder.call(at_ms, took_ms=2, node="n3", outcome=REFUSED if is_isolated else "ok")
+    return builder
 
 
 def test_unavailable_side_is_named(store):
-    story = story_of(store(partitioned(), PASS))
-    assert story.happened.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
+    story = story_of(store(run_with_isolated_node(), PASS))
+    assert story.narrative.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
 
 
 def test_each_side_has_a_timeline_row(store):
-    run = store(partitioned(), PASS)
+    run = store(run_with_isolated_node(), PASS)
     rows = {row.label.strip(): row.signs for row in timeline(run, 100, UNICODE)}
 
     fully_available = UNICODE.levels[-1]
     assert set(rows["majority side"].strip()) == {fully_available}
-    assert set(rows["minority side"].strip()) == {UNICODE.none}
-    partition_start = rows["partition"].index(UNICODE.held)
-    assert rows["minority side"].index(UNICODE.none) == partition_start
+    assert set(rows["minority side"].strip()) == {UNICODE.outage}
+    partition_start = rows["partition"].index(UNICODE.fault)
+    assert rows["minority side"].index(UNICODE.outage) == partition_start
 
 
 def test_unsent_operations_are_shown(store):
-    metrics = story_of(store(Written().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS)).metrics
+    metrics = story_of(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS)).metrics
     assert [(metric.name, metric.value) for metric in metrics] == [("availability", "50.0 %"), ("not sent", "1")]
 
 
 def test_final_restart_is_explained(store):
-    written = Written().call(at_ms=10, took_ms=5).fault(FAULT_START_MS, LOAD_END_MS, "crash", targets=["n3"])
-    assert "chaosctl restarted it for the final reads" in story_of(store(written, PASS)).happened
+    builder = RunBuilder().call(at_ms=10, took_ms=5).fault(FAULT_START_MS, LOAD_END_MS, "crash", targets=["n3"])
+    assert "chaosctl restarted it for the final reads" in story_of(store(builder, PASS)).narrative
 
 
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
 def test_availability_mentions_startup(store, failed_until_ms):
-    written = with_load(Written(), outage_ms=range(failed_until_ms))
-    written.event(200, "n2", "became_leader", term=1)
-    written.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
+    builder = add_workload(RunBuilder(), outage_ms=range(failed_until_ms))
+    builder.event(200, "n2", "became_leader", term=1)
+    builder.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
 
-    availability = story_of(store(written, PASS)).metrics[0]
+    availability = story_of(store(builder, PASS)).metrics[0]
     mentions_startup = "before 100 % (ready at 0.202 s)" in availability.note
     assert mentions_startup == (failed_until_ms > 0)
 
@@ -111,9 +110,9 @@ def test_availability_mentions_startup(store, failed_until_ms):
     ],
 )
 def test_fault_sentence(store, fault, expected):
-    written = with_load(Written(leader_event=None))
-    written.fault(FAULT_START_MS, FAULT_END_MS, **fault)
-    assert story_of(store(written, PASS)).happened == expected
+    builder = add_workload(RunBuilder(leader_event=None))
+    builder.fault(FAULT_START_MS, FAULT_END_MS, **fault)
+    assert story_of(store(builder, PASS)).narrative == expected
 
 
 @pytest.mark.parametrize(
@@ -125,28 +124,28 @@ def test_fault_sentence(store, fault, expected):
     ],
 )
 def test_random_delay_is_described_by_its_distribution(store, delay, expected):
-    written = with_load(Written(leader_event=None))
-    written.fault(FAULT_START_MS, FAULT_END_MS, "delay", details={"match": {"count": 1}, **delay})
-    assert story_of(store(written, PASS)).happened == f"One message was delayed by {expected}."
+    builder = add_workload(RunBuilder(leader_event=None))
+    builder.fault(FAULT_START_MS, FAULT_END_MS, "delay", details={"match": {"count": 1}, **delay})
+    assert story_of(store(builder, PASS)).narrative == f"One message was delayed by {expected}."
 
 
 def test_fault_without_effect_is_marked(store):
-    written = with_load(Written(leader_event=None))
-    written.fault(FAULT_START_MS, FAULT_END_MS, "delay", name="late", details={"amount": "5ms"})
-    written.recording.faults[-1].touched = 0
-    assert story_of(store(written, PASS)).happened == 'Fault "late" had no effect.'
+    builder = add_workload(RunBuilder(leader_event=None))
+    builder.fault(FAULT_START_MS, FAULT_END_MS, "delay", name="late", details={"amount": "5ms"})
+    builder.recording.faults[-1].touched = 0
+    assert story_of(store(builder, PASS)).narrative == 'Fault "late" had no effect.'
 
 
 def test_many_faults_are_counted(store):
-    written = with_load(Written(leader_event=None))
+    builder = add_workload(RunBuilder(leader_event=None))
     for at_ms, kind in ((1000, "crash"), (2000, "pause"), (3000, "crash"), (4000, "crash")):
-        written.fault(at_ms, at_ms + 100, kind, targets=["n1"])
-    assert story_of(store(written, PASS)).happened == "4 faults ran: 3 crashes, 1 pause."
+        builder.fault(at_ms, at_ms + 100, kind, targets=["n1"])
+    assert story_of(store(builder, PASS)).narrative == "4 faults ran: 3 crashes, 1 pause."
 
 
 def test_expected_failure_comes_first_and_is_not_red(store):
     checks = {name: {"valid": "fail", "why": f"{name} is wrong."} for name in ("validity", "election-safety")}
-    run = store(Written().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "expected": "fail", "checks": checks})
+    run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "expected": "fail", "checks": checks})
     run.experiment.expect.violates = ["election-safety"]
     assert story_of(run).reasons == ("election-safety: election-safety is wrong.", "Also failed: validity")
 
@@ -158,8 +157,8 @@ def test_expected_failure_comes_first_and_is_not_red(store):
 
 
 def test_tested_line_names_variant_and_options(store):
-    written = Written(pattern="split-brain", options={"rule": "none", "opening": 2000})
-    run = store(written.call(at_ms=0, took_ms=5), PASS)
+    builder = RunBuilder(pattern="split-brain", options={"rule": "none", "opening": 2000})
+    run = store(builder.call(at_ms=0, took_ms=5), PASS)
     run.experiment.system.broken = "counts-visible"
     run.experiment.system.options = {"rule": "none"}
     assert story_of(run).tested == (
@@ -168,48 +167,48 @@ def test_tested_line_names_variant_and_options(store):
 
 
 def test_slowdown_is_shown(store):
-    run = store(Written().call(at_ms=0, took_ms=5), PASS)
-    run.about.update(runtime="processes", slowdown=15.0)
+    run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS)
+    run.metadata.update(runtime="processes", slowdown=15.0)
     assert "real processes, 15 times slower than real time, seed 7" in story_of(run).tested
 
 
-def add_dropped_append(written, at_ms, dest, entry):
+def add_dropped_append(builder, at_ms, dest, entry):
     """Add an "append" message from n1 that the first fault drops."""
     # The msg_id equals the written value, so a search for that number alone would find the wrong message.
     body = json.dumps({"type": "append", "msg_id": 42, "entry": entry})
-    message_id = len(written.messages)
-    written.message(at_ms, "n1", dest, id=message_id, type="append", body=msgspec.Raw(body.encode()))
-    written.message(at_ms, "n1", dest, "dropped", id=message_id, why="cut", faults=[0])
+    message_id = len(builder.messages)
+    builder.message(at_ms, "n1", dest, id=message_id, type="append", body=msgspec.Raw(body.encode()))
+    builder.message(at_ms, "n1", dest, "dropped", id=message_id, why="cut", faults=[0])
 
 
 def test_evidence_names_the_lost_message(store):
-    written = Written().fault(FAULT_START_MS, FAULT_END_MS, "partition", name="split", groups=[["n1", "n2"], ["n3"]])
-    written.call(at_ms=1010, took_ms=9, f="write", value=[7, 42])
-    add_dropped_append(written, 1011, "n2", entry=[7, 41])  # Another value.
-    add_dropped_append(written, 1012, "n2", entry=[7, 42])  # Another node.
-    add_dropped_append(written, 1013, "n3", entry=[7, 42])
-    written.call(at_ms=1500, took_ms=5, node="n3", value=[7, None])
+    builder = RunBuilder().fault(FAULT_START_MS, FAULT_END_MS, "partition", name="split", groups=[["n1", "n2"], ["n3"]])
+    builder.call(at_ms=1010, took_ms=9, f="write", value=[7, 42])
+    add_dropped_append(builder, 1011, "n2", entry=[7, 41])  # Another value.
+    add_dropped_append(builder, 1012, "n2", entry=[7, 42])  # Another node.
+    add_dropped_append(builder, 1013, "n3", entry=[7, 42])
+    builder.call(at_ms=1500, took_ms=5, node="n3", value=[7, None])
 
-    operations = written.recording.operations
+    operations = builder.recording.operations
     findings = [{"text": "it", "operations": [row.index], "time_ns": row.time} for row in operations]
     check = {"valid": "fail", "why": "n3 returned an old value.", "evidence": findings}
-    run = store(written, PASS | {"verdict": "fail", "checks": {"linearizable": check}})
+    run = store(builder, PASS | {"verdict": "fail", "checks": {"linearizable": check}})
 
-    (shown,) = evidence(run, UNICODE)
-    assert shown.lost == '"append" message from n1 to n3 at 1.013 s, dropped by partition "split"'
+    (explanation,) = explain_checks(run, UNICODE)
+    assert explanation.lost_message == '"append" message from n1 to n3 at 1.013 s, dropped by partition "split"'
 
 
 def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     busy = {"process": "n2", "delay_ns": 90 * MS, "timeout_ns": 20 * MS, "slowdown_needed": 7}
-    written = Written().call(at_ms=0, took_ms=5).event(9000, "runner", "machine_busy", role="runner", **busy)
-    run = store(written, UNKNOWN)
+    builder = RunBuilder().call(at_ms=0, took_ms=5).event(9000, "runner", "machine_busy", role="runner", **busy)
+    run = store(builder, UNKNOWN)
     assert story_of(run).next_command == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
 
 
 @pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons in verdict.json.")])
 def test_unknown_reasons_are_truncated(store, count, last):
     verdict = UNKNOWN | {"reasons": list("abcde"[:count])}
-    run = store(Written().call(at_ms=0, took_ms=5), verdict)
+    run = store(RunBuilder().call(at_ms=0, took_ms=5), verdict)
 
     reasons = story_of(run).reasons
     assert reasons[:3] == ("a", "b", "c")
@@ -219,10 +218,10 @@ def test_unknown_reasons_are_truncated(store, count, last):
 TAKEOVER_MS = FAULT_START_MS + 220
 
 
-def isolated_leader():
+def run_with_isolated_leader():
     """Return a run in which a partition isolates n3, the leader of term 1."""
-    written = with_load(Written()).event(1, "n3", "became_leader", term=1)
-    return written.fault(FAULT_START_MS, FAULT_END_MS, "partition", groups=[["n3"], ["n1", "n2"]])
+    builder = add_workload(RunBuilder()).event(1, "n3", "became_leader", term=1)
+    return builder.fault(FAULT_START_MS, FAULT_END_MS, "partition", groups=[["n3"], ["n1", "n2"]])
 
 
 @pytest.mark.parametrize(
@@ -235,14 +234,14 @@ def isolated_leader():
     ],
 )
 def test_leader_that_stepped_down_did_not_keep_leading(store, stepped_down_ms, expected):
-    written = isolated_leader()
-    written.event(TAKEOVER_MS, "n1", "became_leader", term=2)
+    builder = run_with_isolated_leader()
+    builder.event(TAKEOVER_MS, "n1", "became_leader", term=2)
     if stepped_down_ms:
-        written.event(stepped_down_ms, "n3", "stepped_down", term=1)
-    written.recording.events.sort(key=lambda event: event.time)
+        builder.event(stepped_down_ms, "n3", "stepped_down", term=1)
+    builder.recording.events.sort(key=lambda event: event.time)
 
     isolated = "A partition isolated n3, the leader, from 1.000 s to 2.000 s."
-    assert story_of(store(written, PASS)).happened == f"{isolated} {expected}"
+    assert story_of(store(builder, PASS)).narrative == f"{isolated} {expected}"
 
 
 @pytest.mark.parametrize(
@@ -250,44 +249,44 @@ def test_leader_that_stepped_down_did_not_keep_leading(store, stepped_down_ms, e
     [("stepped_down", "n3 could not be asked", False), ("leader_confirmed", "n3 kept leading", True)],
 )
 def test_unreachable_leader_needs_later_confirmation(store, answer, expected, had_two_leaders):
-    written = isolated_leader()
-    written.event(FAULT_START_MS + 100, "n3", "leader_silent", term=1)
-    written.event(TAKEOVER_MS, "n1", "became_leader", term=2)
-    written.event(FAULT_END_MS + 10, "n3", answer, term=1)
+    builder = run_with_isolated_leader()
+    builder.event(FAULT_START_MS + 100, "n3", "leader_silent", term=1)
+    builder.event(TAKEOVER_MS, "n1", "became_leader", term=2)
+    builder.event(FAULT_END_MS + 10, "n3", answer, term=1)
 
-    run = store(written, PASS)
-    assert expected in story_of(run).happened
+    run = store(builder, PASS)
+    assert expected in story_of(run).narrative
     assert any(row.value for row in run.metrics["dual-leader-time"].values) == had_two_leaders
 
 
 def test_replaced_successor_is_mentioned(store):
-    written = isolated_leader()
-    written.event(TAKEOVER_MS, "n1", "became_leader", term=2)
-    written.event(TAKEOVER_MS + 20, "n1", "stepped_down", term=2)
-    written.event(1500, "n2", "became_leader", term=3)
+    builder = run_with_isolated_leader()
+    builder.event(TAKEOVER_MS, "n1", "became_leader", term=2)
+    builder.event(TAKEOVER_MS + 20, "n1", "stepped_down", term=2)
+    builder.event(1500, "n2", "became_leader", term=3)
 
     expected = "n1 took over the other side after 220 ms. n2 replaced n1 at 1.500 s."
-    assert story_of(store(written, PASS)).happened.endswith(expected)
+    assert story_of(store(builder, PASS)).narrative.endswith(expected)
 
 
 def test_slow_answers_are_not_an_outage(store):
-    written = Written(leader_event=None).fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
+    builder = RunBuilder(leader_event=None).fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
     for at_ms in range(0, FAULT_START_MS, 100):
-        written.call(at_ms, took_ms=5)
-    written.call(FAULT_START_MS, took_ms=700)
+        builder.call(at_ms, took_ms=5)
+    builder.call(FAULT_START_MS, took_ms=700)
     for at_ms in range(FAULT_START_MS + 700, LOAD_END_MS, 100):
-        written.call(at_ms, took_ms=5)
+        builder.call(at_ms, took_ms=5)
 
-    assert story_of(store(written, PASS)).happened.endswith("Clients waited up to 700 ms for answers.")
+    assert story_of(store(builder, PASS)).narrative.endswith("Clients waited up to 700 ms for answers.")
 
 
 def test_faults_are_in_time_order(store):
-    written = with_load(Written()).event(1, "n2", "became_leader", term=1)
-    written.fault(1000, 4000, "crash", targets=["n2"])
-    written.fault(1100, 1500, "pause", targets=["n3"])
-    written.event(1200, "n1", "became_leader", term=2)
-    written.fault(3000, 3500, "pause", targets=["n3"])
-    assert story_of(store(written, PASS)).happened == (
+    builder = add_workload(RunBuilder()).event(1, "n2", "became_leader", term=1)
+    builder.fault(1000, 4000, "crash", targets=["n2"])
+    builder.fault(1100, 1500, "pause", targets=["n3"])
+    builder.event(1200, "n1", "became_leader", term=2)
+    builder.fault(3000, 3500, "pause", targets=["n3"])
+    assert story_of(store(builder, PASS)).narrative == (
         "n2, the leader, was killed at 1.000 s. n3 was paused from 1.100 s to 1.500 s. n1 took over at 1.200 s."
         " n3 was paused from 3.000 s to 3.500 s. n2 restarted at 4.000 s."
     )
@@ -295,23 +294,23 @@ def test_faults_are_in_time_order(store):
 
 @pytest.mark.parametrize(("at_ms", "fault"), [(1050, "n1 at 1.000 s"), (2500, "n2 at 2.000 s"), (500, "none active")])
 def test_evidence_names_the_latest_fault(store, at_ms, fault):
-    written = Written().call(at_ms, took_ms=0)
+    builder = RunBuilder().call(at_ms, took_ms=0)
     for number in range(1, 9):
         crash_ms = 1000 * number
-        written.fault(crash_ms, crash_ms + 100, "crash", name=f"killed-{number}", targets=[f"n{number}"])
+        builder.fault(crash_ms, crash_ms + 100, "crash", name=f"killed-{number}", targets=[f"n{number}"])
     check = {"valid": "fail", "why": "wrong.", "evidence": [{"text": "it", "time_ns": at_ms * MS}]}
-    run = store(written, PASS | {"verdict": "fail", "checks": {"x": check}})
+    run = store(builder, PASS | {"verdict": "fail", "checks": {"x": check}})
 
-    (shown,) = evidence(run, UNICODE)
-    assert fault in shown.fault
-    assert shown.fault.count("crash") <= 1
+    (explanation,) = explain_checks(run, UNICODE)
+    assert fault in explanation.fault
+    assert explanation.fault.count("crash") <= 1
 
 
 def test_likely_causes_are_named(store):
-    written = Written(pattern="").call(at_ms=0, took_ms=2, f="echo").call(10, 2, "fail:not-supported", f="cas")
-    written.event(3005, "n1", "exited", role="runner", status=1, expected=False)
+    builder = RunBuilder(pattern="").call(at_ms=0, took_ms=2, f="echo").call(10, 2, "fail:not-supported", f="cas")
+    builder.event(3005, "n1", "exited", role="runner", status=1, expected=False)
     why = "n1 exited on its own at 3.005 s with status 1."
-    run = store(written, PASS | {"verdict": "unknown", "why": why, "reasons": [why]})
+    run = store(builder, PASS | {"verdict": "unknown", "why": why, "reasons": [why]})
 
     log = run.folder / "nodes" / "n1" / "stderr.log"
     log.parent.mkdir(parents=True)
@@ -328,18 +327,18 @@ def test_likely_causes_are_named(store):
     [("seq-kv", "Nodes read from seq-kv, which may return old values."), ("lin-kv", "Clients waited 5.0 s")],
 )
 def test_stale_final_read_is_explained(store, service, cause):
-    written = Written(pattern="")
-    written.call(at_ms=0, took_ms=2, f="add", value=3)
-    written.call(at_ms=5000, took_ms=20, value=0, final=True)
-    written.message(5005, "n1", service, type="read")
+    builder = RunBuilder(pattern="")
+    builder.call(at_ms=0, took_ms=2, f="add", value=3)
+    builder.call(at_ms=5000, took_ms=20, value=0, final=True)
+    builder.message(5005, "n1", service, type="read")
     failed = {"counter-sums": {"valid": "fail", "why": "n1 returned 0."}}
-    run = store(written, PASS | {"verdict": "fail", "why": "n1 returned 0.", "checks": failed})
+    run = store(builder, PASS | {"verdict": "fail", "why": "n1 returned 0.", "checks": failed})
     assert story_of(run).reasons[1].startswith(cause)
 
 
 def test_broadcast_shows_stable_latency(store):
     checks = {"set-full": {"valid": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
-    run = store(Written(pattern="").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
-    shown = {metric.name: metric for metric in story_of(run).metrics}
-    assert shown["stable-latency"].value == "325 ms"
-    assert shown["stable-latency"].note.endswith("at most 612 ms")
+    run = store(RunBuilder(pattern="").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
+    highlights = {metric.name: metric for metric in story_of(run).metrics}
+    assert highlights["stable-latency"].value == "325 ms"
+    assert highlights["stable-latency"].note.endswith("at most 612 ms")

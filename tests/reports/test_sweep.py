@@ -1,7 +1,7 @@
 """The text report of a sweep.
 
-A sweep runs one experiment with many seeds. DOCUMENT is the result of one in which all seeds passed, and METRIC
-is the distribution of a metric over seeds. Metrics are named `metric/phase` or `metric/phase/side`.
+A sweep runs one experiment with many seeds. ALL_PASSED is the document of a sweep without a failure, and each test
+changes a few of its fields. Metrics are named `metric/phase` or `metric/phase/side`.
 """
 
 import pytest
@@ -9,7 +9,7 @@ import pytest
 from chaosctl.reports import sweep_text
 from chaosctl.reports.symbols import ASCII
 
-DOCUMENT = {
+ALL_PASSED = {
     "experiment": "split",
     "system": "raft (broken variant forgets), 3 nodes",
     "runtime": "simulation",
@@ -37,16 +37,16 @@ DOCUMENT = {
     "seeds_per_s": 200.0,
     "simulated_s_per_s": 700.0,
 }
-METRIC = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.99999, "p95": 1.0, "max": 1.0}
+QUANTILES = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.99999, "p95": 1.0, "max": 1.0}
 
 
-def report(**changes):
-    """Return the report of DOCUMENT with some fields replaced."""
-    return sweep_text.render(DOCUMENT | changes, ASCII)
+def render_with(**changes):
+    """Return the report of ALL_PASSED with some fields replaced."""
+    return sweep_text.render(ALL_PASSED | changes, ASCII)
 
 
 def test_pass_shows_the_failure_rate_bound():
-    assert report().splitlines()[:2] == [
+    assert render_with().splitlines()[:2] == [
         "+ PASS  split  (as expected)",
         "  0 of 2,000 seeds failed. The failure rate is below 0.15 % (95 % confidence).",
     ]
@@ -54,20 +54,25 @@ def test_pass_shows_the_failure_rate_bound():
 
 def test_failures_list_seeds_and_a_run():
     group = {"violates": "agreement", "count": 12, "why": "two values", "seeds": list(range(12)), "run": "results/x/1"}
-    lines = report(failed=12, as_expected=False, rate_below=None, groups=[group]).splitlines()
+    lines = render_with(failed=12, as_expected=False, rate_below=None, groups=[group]).splitlines()
     assert lines[:2] == ["x FAIL  split  (expected pass)", "  12 of 2,000 seeds failed."]
     assert "agreement: 12 seeds failed" in lines
-    assert report(failed=12).splitlines()[0] == "x FAIL  split  (as expected, exit code 0)"
     assert "  seeds  0, 1, 2, 3, 4, 5, 6, 7, 8, 9, ..." in lines
     assert "  next   chaosctl report results/x/1" in lines
+
+
+def test_expected_failure_mentions_its_exit_code():
+    assert render_with(failed=12).splitlines()[0] == "x FAIL  split  (as expected, exit code 0)"
 
 
 def test_swarm_choices_are_listed():
     choices = {"system.nodes": [3, 5], "system.pattern": ["ring", "bully"]}
     chosen = '  Each seed chose: system.nodes = 3 or 5; system.pattern = "ring" or "bully"'
-    assert chosen in report(swarm=True, choices=choices).splitlines()
-    assert "  The table [swarm] of the file had no effect. It needs --swarm." in report(choices=choices).splitlines()
-    assert "swarm" not in report()
+    assert chosen in render_with(swarm=True, choices=choices).splitlines()
+    assert (
+        "  The table [swarm] of the file had no effect. It needs --swarm." in render_with(choices=choices).splitlines()
+    )
+    assert "swarm" not in render_with()
 
 
 @pytest.mark.parametrize(
@@ -79,13 +84,14 @@ def test_swarm_choices_are_listed():
         ({"passed": 0}, "UNKNOWN"),
         ({"failed": 1, "unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "FAIL"),
     ],
+    ids=["worker crash", "run error", "too many unknown", "no pass", "failure outranks unknown"],
 )
 def test_headline_has_the_worst_verdict(changes, word):
-    assert word in report(**changes).splitlines()[0]
+    assert word in render_with(**changes).splitlines()[0]
 
 
 def test_system_and_median_run_are_shown():
-    lines = report().splitlines()
+    lines = render_with().splitlines()
     assert lines[2] == (
         "  Tested: raft (broken variant forgets), 3 nodes, simulation, seeds from 0, 200.0 seeds per second"
     )
@@ -93,25 +99,29 @@ def test_system_and_median_run_are_shown():
 
 
 def test_node_output_is_escaped():
-    assert "\x1b" not in report(unknown=[{"count": 1, "why": "a node said \x1b[2J", "seeds": [1]}])
+    assert "\x1b" not in render_with(unknown=[{"count": 1, "why": "a node said \x1b[2J", "seeds": [1]}])
 
 
 def test_metrics_are_not_rounded_up():
-    shown = {"availability/all": METRIC, "availability/faults/minority": METRIC, "availability/after": METRIC}
-    rows = report(metrics=shown).splitlines()[-1:]
-    assert rows[0].split() == ["availability", "50", "%", "60", "%", "99.99", "%", "100", "%", "100", "%"]
+    metrics = {
+        "availability/all": QUANTILES,
+        "availability/faults/minority": QUANTILES,
+        "availability/after": QUANTILES,
+    }
+    last_row = render_with(metrics=metrics).splitlines()[-1]
+    assert last_row.split() == ["availability", "50", "%", "60", "%", "99.99", "%", "100", "%", "100", "%"]
 
 
 def test_metrics_fit_a_narrow_terminal():
-    metrics = {"longest-unavailability/all": METRIC, "availability/all": METRIC}
-    lines = sweep_text.render(DOCUMENT | {"metrics": metrics}, ASCII, width=74).splitlines()[-3:]
+    metrics = {"longest-unavailability/all": QUANTILES, "availability/all": QUANTILES}
+    lines = sweep_text.render(ALL_PASSED | {"metrics": metrics}, ASCII, width=74).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
     assert max(map(len, lines)) <= 74
 
 
 def test_determinism_shows_the_first_difference():
     first = {"seed": 3, "place": "draw of node/n1/0, number 7", "before": "a", "first": "0.1", "second": "0.2"}
-    lines = sweep_text.determinism({"experiment": "split", "seeds": 5, "differ": [first]}, ASCII).splitlines()
+    lines = sweep_text.render_determinism({"experiment": "split", "seeds": 5, "differ": [first]}, ASCII).splitlines()
     assert lines[0] == "x FAIL  split: 4 of 5 seeds gave the same result twice"
     assert lines[1] == "  seed 3 first differs in draw of node/n1/0, number 7"
     assert [line.split() for line in lines[2:5]] == [["before", "a"], ["first", "0.1"], ["second", "0.2"]]

@@ -1,115 +1,112 @@
 """The text timeline of availability, faults and leaders.
 
-A row has a label and `signs`, one character per slice of time. Among the symbols, `levels` show the share of
-successful operations, `none` an outage, `nothing` a slice without operations, and `held` an active fault.
-
-Recordings are built by hand with `Written` (tests/metrics/written.py), whose times are in milliseconds. The
-`store` fixture (conftest.py) saves a recording and its verdict as a run folder, and reads it back.
+A row has a label and `signs`, one character per slice of time. The recordings last 10 s, and their times are in
+milliseconds.
 """
 
 import pytest
 
 from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
 from chaosctl.reports.text_timeline import timeline
-from tests.metrics.written import Written
+from tests.metrics.run_builder import RunBuilder
 
 
-def steady(end_ms=10_000, **declared):
+def steady_run(end_ms=10_000, **declared):
     """Return a recording with a successful operation every 20 ms."""
-    written = Written(end_ms=end_ms, **declared)
+    builder = RunBuilder(end_ms=end_ms, **declared)
     for at_ms in range(0, end_ms, 20):
-        written.call(at_ms, 5)
-    return written
+        builder.call(at_ms, 5)
+    return builder
 
 
-def rows(run, width=112, symbols=UNICODE):
+def signs_by_label(run, width=112, symbols=UNICODE):
     """Return the signs of each row by its label."""
     return {row.label.strip(): row.signs for row in timeline(run, width, symbols)}
 
 
-def columns(signs, of):
+def span_of(signs, sign):
     """Return the first and the last column of a sign."""
-    return signs.index(of), signs.rindex(of)
+    return signs.index(sign), signs.rindex(sign)
 
 
 def test_fault_bar_lines_up_with_the_outage(store):
-    written = Written()
+    builder = RunBuilder()
     for at_ms in range(0, 10_000, 20):
-        written.call(at_ms, 5, "fail:temporarily-unavailable" if 4000 <= at_ms < 6000 else "ok")
-    drawn = rows(store(written.fault(4000, 6000, "pause", name="stop", targets=["n1"])), width=114)
-    assert columns(drawn["availability"], UNICODE.none) == columns(drawn["stop (pause)"], UNICODE.held)
-    assert len(drawn["availability"]) == len(drawn["stop (pause)"])
+        builder.call(at_ms, 5, "fail:temporarily-unavailable" if 4000 <= at_ms < 6000 else "ok")
+    signs = signs_by_label(store(builder.fault(4000, 6000, "pause", name="stop", targets=["n1"])), width=114)
+    assert span_of(signs["availability"], UNICODE.outage) == span_of(signs["stop (pause)"], UNICODE.fault)
+    assert len(signs["availability"]) == len(signs["stop (pause)"])
 
 
 def test_rows_fill_the_width(store):
-    run = store(steady().fault(100, 200, "partition", name="a-very-long-name-of-a-fault-indeed" * 3))
+    run = store(steady_run().fault(100, 200, "partition", name="a-very-long-name-of-a-fault-indeed" * 3))
     for width in (20, 60, 80, 200):
         widths = {len(row.label) + 2 + len(row.signs) for row in timeline(run, width, UNICODE) if row.kind != "axis"}
         assert widths == {width}
 
 
 def test_full_level_means_no_failure(store):
-    written = steady().call(5000, 5, "fail:temporarily-unavailable")
+    builder = steady_run().call(5000, 5, "fail:temporarily-unavailable")
     for number in range(2000):
-        written.call(5000 + number / 1000, 5)
-    signs = rows(store(written))["availability"]
+        builder.call(5000 + number / 1000, 5)
+    signs = signs_by_label(store(builder))["availability"]
     assert signs.count(UNICODE.levels[-1]) == len(signs) - 1
 
 
 def test_idle_window_has_its_own_symbol(store):
-    signs = rows(store(Written().call(100, 5)))["availability"]
-    assert set(signs[2:]) == {UNICODE.nothing}
+    signs = signs_by_label(store(RunBuilder().call(100, 5)))["availability"]
+    assert set(signs[2:]) == {UNICODE.idle}
 
 
 def test_instant_fault_is_visible(store):
-    assert UNICODE.held in rows(store(steady().fault(9999.9, 9999.9, "crash")))["crash"]
+    assert UNICODE.fault in signs_by_label(store(steady_run().fault(9999.9, 9999.9, "crash")))["crash"]
 
 
 def test_faults_of_one_kind_share_a_row(store):
-    written = steady().fault(8000, 9000, "crash", name="last")
+    builder = steady_run().fault(8000, 9000, "crash", name="last")
     for number in range(40):
-        written.fault(number * 100, number * 100 + 50, "pause", name=f"pause-{number // 2}")
-    drawn = [row.label.strip() for row in timeline(store(written), 100, UNICODE) if row.kind == "fault"]
-    assert drawn == ["last (crash)", "pause"]
+        builder.fault(number * 100, number * 100 + 50, "pause", name=f"pause-{number // 2}")
+    labels = [row.label.strip() for row in timeline(store(builder), 100, UNICODE) if row.kind == "fault"]
+    assert labels == ["last (crash)", "pause"]
 
 
 def test_refusals_count_as_in_availability(store):
-    written = Written(pattern="")
+    builder = RunBuilder(pattern="")
     for at_ms in range(0, 10_000, 20):
         refused = at_ms % 200 > 0
-        written.call(at_ms, 5, "fail:precondition-failed" if refused else "ok", f="cas", value=[1, 2], refused=refused)
-    run = store(written)
+        builder.call(at_ms, 5, "fail:precondition-failed" if refused else "ok", f="cas", value=[1, 2], refused=refused)
+    run = store(builder)
     assert {value.value for value in run.metrics["availability"].values} == {1.0}
-    assert set(rows(run)["availability"]) <= {UNICODE.levels[-1], UNICODE.nothing}
+    assert set(signs_by_label(run)["availability"]) <= {UNICODE.levels[-1], UNICODE.idle}
 
 
 def test_leaders_are_named_at_the_start_of_their_term(store):
-    written = steady().event(0, "n1", "became_leader", term=1).event(3000, "n1", "stepped_down", term=1)
-    signs = rows(store(written.event(6000, "n2", "became_leader", term=2)))["leader"]
-    assert signs.startswith("n1" + UNICODE.leads)
+    builder = steady_run().event(0, "n1", "became_leader", term=1).event(3000, "n1", "stepped_down", term=1)
+    signs = signs_by_label(store(builder.event(6000, "n2", "became_leader", term=2)))["leader"]
+    assert signs.startswith("n1" + UNICODE.one_leader)
     start = signs.index("n2")
     assert signs[start - 5 : start] == " " * 5
     assert abs(start / len(signs) - 0.6) < 0.02
 
 
 def test_two_leaders_are_marked(store):
-    written = steady().event(0, "n1", "became_leader", term=1).event(3000, "n2", "became_leader", term=2)
-    signs = rows(store(written))["leader"]
-    assert UNICODE.several_lead in signs
+    builder = steady_run().event(0, "n1", "became_leader", term=1).event(3000, "n2", "became_leader", term=2)
+    signs = signs_by_label(store(builder))["leader"]
+    assert UNICODE.several_leaders in signs
     assert signs.index("n2") > signs.index("n1")
 
 
 def test_short_term_does_not_hide_the_next_leader(store):
-    written = steady(nodes=3).event(0, "n1", "became_leader", term=1)
-    written.event(5000, "n2", "became_leader", term=2).event(5101, "n3", "became_leader", term=3)
-    signs = rows(store(written))["leader"]
+    builder = steady_run(nodes=3).event(0, "n1", "became_leader", term=1)
+    builder.event(5000, "n2", "became_leader", term=2).event(5101, "n3", "became_leader", term=3)
+    signs = signs_by_label(store(builder))["leader"]
     assert "n3" in signs
 
 
 @pytest.mark.parametrize("end_ms", [5, 300, 10_000, 3_600_000])
 def test_ticks_line_up_without_overlap(store, end_ms):
-    written = Written(end_ms=end_ms)
-    [axis] = [row for row in timeline(store(written), 100, UNICODE) if row.kind == "axis"]
+    builder = RunBuilder(end_ms=end_ms)
+    [axis] = [row for row in timeline(store(builder), 100, UNICODE) if row.kind == "axis"]
     ticks = axis.signs.split()
     assert len(ticks) >= 3
     for tick in ticks:
@@ -119,7 +116,7 @@ def test_ticks_line_up_without_overlap(store, end_ms):
 
 
 def test_empty_run_is_drawn(store):
-    assert timeline(store(Written(end_ms=0)), 60, UNICODE)
+    assert timeline(store(RunBuilder(end_ms=0)), 60, UNICODE)
 
 
 @pytest.mark.parametrize(

@@ -2,13 +2,17 @@
 
 import pytest
 
-from tests.runs.whole_program import Program, experiment
+from tests.runs.whole_program import Program, echo_experiment
 
 
 @pytest.fixture
 def run_nodes(on_processes):
-    """Run `misbehaving.py` with the given behaviour, and return the finished run."""
-    return lambda behaviour, *arguments, **keys: on_processes(experiment(behaviour, *arguments, **keys))
+    """Return a function that runs an echo experiment on `misbehaving.py`. It takes what `echo_experiment` takes."""
+
+    def run(behaviour, *arguments, **options):
+        return on_processes(echo_experiment(behaviour, *arguments, **options))
+
+    return run
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """An echo node with one bug. Usage: `misbehaving.py BEHAVIOUR [NODE]`. With NODE, the other nodes are correct.
 
-It imports little, to start quickly.
+The bug shows at init (`answers_init`), at the first echo (`AT_FIRST_ECHO`) or in every answer (`make_answer`). Any
+other behaviour, such as "correct", has no bug. The program imports little, to start quickly.
 """
 
 import json
@@ -12,7 +13,7 @@ FLOOD_LINES = 80_000
 BURST_LINES = 8_000  # About a hundred pipe buffers.
 FLOOD_LINE = b"x" * 1000
 LONG_LINE_BYTES = 2 << 20
-NESTED = b'{"src": "n2", "dest": "c1", "body": {"type": "echo_ok", "in_reply_to": 1, "echo": %b%b}}' % (
+DEEPLY_NESTED_LINE = b'{"src": "n2", "dest": "c1", "body": {"type": "echo_ok", "in_reply_to": 1, "echo": %b%b}}' % (
     b"[" * 2000,
     b"]" * 2000,
 )
@@ -90,7 +91,7 @@ def is_restart() -> bool:
 def answers_init(behaviour: str) -> bool:
     """Misbehave at init if asked to, and return whether to send init_ok."""
     if behaviour.endswith("-at-restart"):
-        behaviour = behaviour.replace("restart", "init") if is_restart() else ""
+        behaviour = behaviour.replace("restart", "init") if is_restart() else "correct"
     if behaviour == "die-at-init":
         exit_with_error()
     if behaviour == "die-and-hang-at-init":
@@ -113,42 +114,53 @@ AT_FIRST_ECHO = {
     "die-and-hang-at-restart": exit_with_error,
     "hang": hang,
     "log": lambda: print("one echo \x1b[5mseen", file=sys.stderr, flush=True),
-    "nest": lambda: write(NESTED),
+    "nest": lambda: write(DEEPLY_NESTED_LINE),
     "half-line": exit_mid_line,
 }
 
 
-def main(behaviour: str, only: str = "") -> None:
-    node, echoes = "", 0
+def make_answer(behaviour: str, echo: dict) -> object:
+    """Return the body of the answer to an echo."""
+    answer = {"type": "echo_ok", "in_reply_to": echo["msg_id"], "echo": echo["echo"]}
+    match behaviour:
+        case "wrong":
+            answer["echo"] = "wrong"
+        case "answer-nothing":
+            del answer["echo"]
+        case "answer-wrong-type":
+            answer["type"] = "thanks"
+        case "wrong-reply":
+            answer["in_reply_to"] += 1
+        case "answer-no-object":
+            return [answer]
+    return answer
+
+
+def main(behaviour: str, buggy_node: str | None = None) -> None:
+    node = ""
+    is_first_echo = True
+
+    def reply(request: dict, body: object) -> None:
+        write(json.dumps({"src": node, "dest": request["src"], "body": body}).encode())
+
     for line in sys.stdin:
         message = json.loads(line)
-        request = message["body"]
-        answer = {"type": request["type"] + "_ok", "in_reply_to": request["msg_id"]}
-        if request["type"] == "init":
-            node = request["node_id"]
-            if only and node != only:
-                behaviour = ""
-            if not answers_init(behaviour):
-                continue
+        body = message["body"]
+        if body["type"] == "init":
+            node = body["node_id"]
+            if buggy_node not in (None, node):
+                behaviour = "correct"
+            if answers_init(behaviour):
+                reply(message, {"type": "init_ok", "in_reply_to": body["msg_id"]})
         elif behaviour == "forward":
             write(json.dumps(message | {"dest": "n1"}).encode())
-            continue
         else:
-            echoes += 1
-            answer["echo"] = "wrong" if behaviour == "wrong" else request["echo"]
-            if echoes == 1 and behaviour in AT_FIRST_ECHO:
+            if is_first_echo and behaviour in AT_FIRST_ECHO:
                 AT_FIRST_ECHO[behaviour]()
-            if behaviour == "answer-nothing":
-                del answer["echo"]
-            if behaviour == "answer-wrong-type":
-                answer["type"] = "thanks"
-            if behaviour == "wrong-reply":
-                answer["in_reply_to"] += 1
-            if behaviour == "answer-no-object":
-                answer = [answer]
-        write(json.dumps({"src": node, "dest": message["src"], "body": answer}).encode())
-        if behaviour == "one-shot" and request["type"] == "echo":
-            return
+            is_first_echo = False
+            reply(message, make_answer(behaviour, body))
+            if behaviour == "one-shot":
+                return
 
 
 if __name__ == "__main__":

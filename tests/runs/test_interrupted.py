@@ -9,13 +9,13 @@ import pytest
 
 from chaosctl.errors import ExitCode
 from tests.conftest import HANG_TIMEOUT_S
-from tests.runs.whole_program import experiment
-from tests.runtimes.leftovers import left_after, marked
+from tests.runs.whole_program import echo_experiment
+from tests.runtimes.leftovers import marked_processes, wait_for_leftovers
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
-PAUSE = """
+PAUSE_FAULT = """
 [[faults]]
 kind = "pause"
 target = "n2"
@@ -23,33 +23,39 @@ at = "100ms"
 """
 
 
-def rows(path):
+ENDLESS_EXPERIMENT = echo_experiment("correct", duration="10m", more=PAUSE_FAULT)
+"""Its fault stays active until the test ends the run."""
+
+
+def read_rows(path):
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
 def wait_for_fault(program):
     """Wait until a fault is active, and return the run's folder."""
     [log] = wait_until(lambda: list(program.folder.glob("results/*/*Z-*/faults.jsonl")))
-    wait_until(lambda: any(row["phase"] == "applied" for row in rows(log)))
+    wait_until(lambda: any(row["phase"] == "applied" for row in read_rows(log)))
     return log.parent
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
 def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
-    file = program.write(experiment("", duration="10m", more=PAUSE))
+    file = program.write(ENDLESS_EXPERIMENT)
     process = program.start("run", file)
     folder = wait_for_fault(program)
-    assert len(marked(program.mark)) >= 4  # chaosctl, its supervisor, two nodes.
+    assert len(marked_processes(program.mark)) >= 4  # chaosctl, its supervisor, two nodes.
+
     process.send_signal(signal_number)
     output, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
-    assert left_after(program.mark, timeout_s=0) == []
+    assert wait_for_leftovers(program.mark, timeout_s=0) == []
 
-    assert (process.returncode, stderr) == (130, "")
+    assert (process.returncode, stderr) == (ExitCode.INTERRUPTED, "")
     assert "The recording is incomplete" in output
-    about = json.loads((folder / "run.json").read_text())
-    assert (about["complete"], about["interrupted"]) == (False, True)
-    assert [row["phase"] for row in rows(folder / "faults.jsonl")][-2:] == ["applied", "healed"]
-    assert any(row["type"] == "ok" for row in rows(folder / "history.jsonl"))
+    run_json = json.loads((folder / "run.json").read_text())
+    assert (run_json["complete"], run_json["interrupted"]) == (False, True)
+    assert [row["phase"] for row in read_rows(folder / "faults.jsonl")][-2:] == ["applied", "healed"]
+    assert any(row["type"] == "ok" for row in read_rows(folder / "history.jsonl"))
+
     report = program.run("report", str(folder))
     assert (report.returncode, report.stderr) == (0, "")
     assert "did not finish" in report.stdout
@@ -58,37 +64,38 @@ def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
 
 
 def test_a_killed_run_stays_readable(program):
-    process = program.start("run", program.write(experiment("", duration="10m", more=PAUSE)))
+    process = program.start("run", program.write(ENDLESS_EXPERIMENT))
     folder = wait_for_fault(program)
     process.kill()
     process.communicate(timeout=HANG_TIMEOUT_S)
-    assert left_after(program.mark) == []
+    assert wait_for_leftovers(program.mark) == []
+
     report = program.run("report", str(folder))
     assert (report.returncode, report.stderr) == (0, "")
     assert "NO VERDICT" in report.stdout.splitlines()[0]
 
 
 def test_an_interrupt_skips_the_remaining_experiments(program):
-    first = program.write(experiment("first", duration="10m", more=PAUSE), "first.toml")
-    second = program.write(experiment("second", more=""), "second.toml")
+    first = program.write(echo_experiment("first", duration="10m", more=PAUSE_FAULT), "first.toml")
+    second = program.write(echo_experiment("second"), "second.toml")
     process = program.start("run", first, second)
     wait_for_fault(program)
     process.send_signal(signal.SIGINT)
     process.communicate(timeout=HANG_TIMEOUT_S)
-    assert process.returncode == 130
+    assert process.returncode == ExitCode.INTERRUPTED
     assert not (program.folder / "results" / "second").exists()
 
 
 def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
-    process = program.start("run", program.write(experiment("", duration="10m", more=PAUSE)))
+    process = program.start("run", program.write(ENDLESS_EXPERIMENT))
     folder = wait_for_fault(program)
     for _ in range(5):
         process.send_signal(signal.SIGINT)
         time.sleep(0.005)
     _, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
-    assert (process.returncode, stderr) in {(130, ""), (-signal.SIGINT, "")}  # To a shell both are 130.
-    assert left_after(program.mark) == []
-    assert [row["phase"] for row in rows(folder / "faults.jsonl")][-1] == "healed"
+    assert (process.returncode, stderr) in {(ExitCode.INTERRUPTED, ""), (-signal.SIGINT, "")}  # The same to a shell.
+    assert wait_for_leftovers(program.mark) == []
+    assert [row["phase"] for row in read_rows(folder / "faults.jsonl")][-1] == "healed"
     assert program.run("report", str(folder)).returncode == 0
 
 
@@ -102,5 +109,5 @@ def test_a_simulation_can_be_interrupted(program):
     except subprocess.TimeoutExpired:
         process.kill()
         raise
-    assert (process.returncode, stderr) == (130, "")
+    assert (process.returncode, stderr) == (ExitCode.INTERRUPTED, "")
     assert program.run("report").returncode == 0

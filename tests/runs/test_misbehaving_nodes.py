@@ -1,4 +1,8 @@
-"""The runner reports a node that violates the protocol, and continues the run."""
+"""The runner reports a node that violates the protocol, and continues the run.
+
+`run_nodes("die", "n2")` runs an echo workload on two nodes of misbehaving.py, of which n2 has the behaviour "die".
+Without a node's name, both have it.
+"""
 
 import itertools
 import signal
@@ -6,18 +10,20 @@ import signal
 import pytest
 
 from chaosctl.errors import RunError
-from chaosctl.history.folder import read_run
+from chaosctl.history.stored_run import read_run
 from chaosctl.reports import summary
 from chaosctl.runner import members
+from chaosctl.runner.journal import MAX_RECORDED_PROBLEMS
 from chaosctl.runtimes.processes import Processes
+from chaosctl.units import NS_PER_MS, NS_PER_S
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.misbehaving import BURST_LINES, MALFORMED_LINES
-from tests.runs.whole_program import experiment
-from tests.runtimes.leftovers import MARK, left_after
+from tests.runs.whole_program import echo_experiment
+from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
 pytestmark = pytest.mark.processes
 
-SHORT_INIT_TIMEOUT_NS = 3 * 10**9
+SHORT_INIT_TIMEOUT_NS = 3 * NS_PER_S
 """Still enough for Python to start on a slow machine."""
 
 
@@ -28,7 +34,7 @@ def problem_events(run, problem):
 
 def problem_counts(run):
     """Return how often each node had each problem, according to run.json."""
-    return read_run(run.finished.folder).about["problems"]
+    return read_run(run.finished.folder).metadata["problems"]
 
 
 def answering_nodes(run):
@@ -38,13 +44,16 @@ def answering_nodes(run):
 
 def problem_report(run):
     """Return the problems in the report, except the one that a busy machine causes."""
-    found = summary.problems(read_run(run.finished.folder))
-    return "\n".join(problem for problem in found if not problem.startswith("Latency was not measured"))
+    lines = summary.problem_lines(read_run(run.finished.folder))
+    return "\n".join(problem for problem in lines if not problem.startswith("Latency was not measured"))
 
 
 def test_a_correct_node_has_no_problems(run_nodes):
-    run = run_nodes("")
+    run = run_nodes("correct")
     assert (run.verdict, problem_counts(run), problem_report(run)) == ("pass", {}, "")
+
+
+# Wrong output.
 
 
 def test_malformed_lines_are_counted_and_skipped(run_nodes):
@@ -105,6 +114,9 @@ def test_a_wrong_answer_fails(run_nodes):
     assert (run.verdict, run.violated) == ("fail", {"echo"})
 
 
+# Exits and hangs.
+
+
 def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     run = run_nodes("die", "n2")
     assert run.verdict == "fail"
@@ -125,13 +137,13 @@ def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
 
 
 def test_verbose_streams_the_stderr_of_nodes(program):
-    file = program.write(experiment("log", duration=f"{HANG_TIMEOUT_S}s"))
+    file = program.write(echo_experiment("log", duration=f"{HANG_TIMEOUT_S}s"))
     process = program.start("run", "--verbose", file)
-    shown = [process.stderr.readline() for _ in range(2)]
+    lines = [process.stderr.readline() for _ in range(2)]
     assert process.poll() is None
     process.send_signal(signal.SIGINT)
     process.communicate(timeout=HANG_TIMEOUT_S)
-    assert sorted(shown) == ["n1: one echo \\x1b[5mseen\n", "n2: one echo \\x1b[5mseen\n"]
+    assert sorted(lines) == ["n1: one echo \\x1b[5mseen\n", "n2: one echo \\x1b[5mseen\n"]
 
 
 def test_an_unfinished_last_line_is_a_problem(run_nodes):
@@ -154,6 +166,9 @@ def test_automatic_restarts_are_throttled(run_nodes):
     gaps = [late - early for early, late in itertools.pairwise(starts)]
     assert len(gaps) >= 3
     assert min(gaps) > 0.95 * members.MIN_RESTART_INTERVAL_NS
+
+
+# Failed starts.
 
 
 def test_the_error_quotes_stderr_if_no_node_starts(run_nodes):
@@ -181,7 +196,7 @@ def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
 
 
 def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
-    assert members.INIT_TIMEOUT_NS == 10_000_000_000  # Maelstrom's.
+    assert members.INIT_TIMEOUT_NS == 10 * NS_PER_S  # Maelstrom's.
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
     run = run_nodes("silent-at-init", "n2")
     assert problem_counts(run) == {"n2": {"no-init-ok": 1}}
@@ -192,9 +207,9 @@ def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
 
 
 def test_waiting_for_a_cpu_extends_the_init_timeout(run_nodes, monkeypatch):
-    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 1_000_000)  # No Python starts so fast.
-    monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: HANG_TIMEOUT_S * 10**9)
-    assert run_nodes("").verdict == "pass"
+    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", NS_PER_MS)  # No Python starts so fast.
+    monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: HANG_TIMEOUT_S * NS_PER_S)
+    assert run_nodes("correct").verdict == "pass"
 
 
 def test_the_start_error_quotes_a_log_line_on_stdout(run_nodes, monkeypatch):
@@ -204,7 +219,13 @@ def test_the_start_error_quotes_a_log_line_on_stdout(run_nodes, monkeypatch):
     assert "wrote 'Hello, I am \\x1b[5mready' to stdout, which is not a message" in str(raised.value)
 
 
-CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after = "100ms"\n'
+CRASH = """
+[[faults]]
+kind = "crash"
+target = "n2"
+at = "600ms"
+restart_after = "100ms"
+"""
 
 
 @pytest.mark.parametrize(
@@ -229,6 +250,9 @@ def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypat
     assert why in progress.why
 
 
+# Other trouble.
+
+
 def test_a_forwarded_message_is_reported_but_passes(run_nodes):
     run = run_nodes("forward", "n2")
     assert (run.verdict, set(run.outcomes("echo"))) == ("pass", {"ok"})
@@ -239,25 +263,24 @@ def test_a_forwarded_message_is_reported_but_passes(run_nodes):
 
 def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
     run = run_nodes("burst", "n2", duration="600ms", grace="1s", recovery_timeout="60s")
-    assert (
-        3 < problem_counts(run)["n2"]["malformed-line"] <= BURST_LINES
-    )  # The run may end before it has read them all.
-    assert len(problem_events(run, "malformed-line")) == 3
+    count = problem_counts(run)["n2"]["malformed-line"]
+    assert MAX_RECORDED_PROBLEMS < count <= BURST_LINES  # The run may end before it has read them all.
+    assert len(problem_events(run, "malformed-line")) == MAX_RECORDED_PROBLEMS
     assert run.outcomes("echo")[-1] == "ok"
 
 
 def test_children_of_a_node_are_killed(run_nodes, monkeypatch):
-    monkeypatch.setenv(MARK, "left-by-a-node")
+    monkeypatch.setenv(MARK_VARIABLE, "left-by-a-node")
     run = run_nodes("leave-child")
     assert run.verdict == "pass"
     logs = [(run.finished.folder / "nodes" / node / "stderr.log").read_text().split() for node in ("n1", "n2")]
     assert [len(children) for children in logs] == [2, 2]
-    assert left_after("left-by-a-node", timeout_s=0) == []
+    assert wait_for_leftovers("left-by-a-node", timeout_s=0) == []
 
 
 def test_a_program_that_does_not_exist_is_named(run_nodes):
     with pytest.raises(RunError, match="no such program: no-such-program"):
-        run_nodes("", command=["no-such-program", "--fast"])
+        run_nodes("correct", command=["no-such-program", "--fast"])
 
 
 def test_answers_with_a_wrong_in_reply_to_make_the_verdict_unknown(run_nodes):

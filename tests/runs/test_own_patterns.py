@@ -10,7 +10,7 @@ from tests.runs.whole_program import Program
 PATTERNS = ("multi-paxos", "raft")
 
 
-def experiment(pattern):
+def make_experiment(pattern):
     """Return an experiment whose nodes all crash, and then one of them alone."""
     command = json.dumps([sys.executable, "-m", "chaosctl.node", pattern])
     return f"""
@@ -45,8 +45,11 @@ def experiment(pattern):
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_built_in_patterns_survive_crashes_as_external_commands(tmp_path):
-    for pattern in PATTERNS:
-        (tmp_path / f"{pattern}.toml").write_text(experiment(pattern))
-    results = Program(tmp_path).run_all([tmp_path / f"{pattern}.toml" for pattern in PATTERNS])
+    files = [tmp_path / f"{pattern}.toml" for pattern in PATTERNS]
+    for file in files:
+        file.write_text(make_experiment(pattern=file.stem))
+
+    results = Program(tmp_path).run_all(files)
+
     for result in results.values():
         assert result.returncode == 0, result.stdout + result.stderr

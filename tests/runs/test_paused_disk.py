@@ -2,7 +2,7 @@
 
 import pytest
 
-PAUSED = """
+EXPERIMENT = """
 name = "paused-disk"
 duration = "700ms"
 grace = "600ms"
@@ -13,6 +13,8 @@ nodes = 3
 rate = 100
 clients = 3
 timeout = "200ms"
+[expect]
+verdict = "pass"
 [[faults]]
 name = "failing"
 kind = "disk"
@@ -26,28 +28,26 @@ kind = "pause"
 target = "n2"
 at = "300ms"
 duration = "300ms"
-[expect]
-verdict = "pass"
 """
-WITHIN = 'faults[0].at="350ms"'
-"""The disk's fault then begins and ends while the node is paused."""
 
 
-def life_cycle(run):
-    return [
-        row.event for row in run.finished.recording.events if row.node == "n2" and row.event in ("started", "exited")
-    ]
+def events_of_n2(run, *names):
+    return [row for row in run.finished.recording.events if row.node == "n2" and row.event in names]
+
+
+def starts_and_exits_of_n2(run):
+    return [row.event for row in events_of_n2(run, "started", "exited")]
 
 
 @pytest.mark.thorough
 def test_a_node_that_exits_after_its_disk_fault_has_ended_restarts(simulate):
-    run = simulate(PAUSED, seed=1)
-    assert life_cycle(run) == ["started", "exited", "started"]
+    run = simulate(EXPERIMENT, seed=1)
+    assert starts_and_exits_of_n2(run) == ["started", "exited", "started"]
     assert run.verdict == "pass"
 
 
 SLOW_SYNC_NS = 30_000_000
-SLOW = """
+SLOW_DISK_FAULT = """
 [[faults]]
 name = "crawling"
 kind = "disk"
@@ -60,18 +60,19 @@ at = "250ms"
 
 @pytest.mark.thorough
 def test_a_slow_disk_stays_slow_after_that_restart(simulate):
-    run = simulate(PAUSED.replace("[expect]", SLOW + "[expect]"), seed=1)
-    rows = [row for row in run.finished.recording.events if row.node == "n2"]
-    restarted, load_end = [row.time for row in rows if row.event == "started"][-1], run.finished.plan.faults_end_ns
-    syncs = [row for row in rows if row.event == "synced" and restarted < row.time < load_end]
+    run = simulate(EXPERIMENT + SLOW_DISK_FAULT, seed=1)
+
+    restart_ns = events_of_n2(run, "started")[-1].time
+    faults_end_ns = run.finished.plan.faults_end_ns
+    syncs = [row for row in events_of_n2(run, "synced") if restart_ns < row.time < faults_end_ns]
     assert syncs
     assert min(row.fields["duration_ns"] for row in syncs) >= SLOW_SYNC_NS
 
 
 @pytest.mark.thorough
 def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate):
-    run = simulate(PAUSED, seed=1, overrides=[WITHIN])
-    assert life_cycle(run) == ["started"]
+    run = simulate(EXPERIMENT, seed=1, overrides=['faults[0].at="350ms"'])  # The pause lasts from 300 to 600 ms.
+    assert starts_and_exits_of_n2(run) == ["started"]
     assert run.verdict == "unknown"
     assert "failing" in run.why
 
@@ -79,6 +80,6 @@ def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate):
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_the_node_also_restarts_on_processes(on_processes):
-    run = on_processes(PAUSED, seed=1)
-    assert life_cycle(run)[-1] == "started"
+    run = on_processes(EXPERIMENT, seed=1)
+    assert starts_and_exits_of_n2(run)[-1] == "started"
     assert run.verdict == "pass"

@@ -1,4 +1,7 @@
-"""A system passes only if it recovers fully. The workload ends with the fault, so only recovery probes can tell."""
+"""A system passes only if it recovers fully. The workload ends with the fault, so only recovery probes can tell.
+
+The nodes run recovering.py, which explains each behaviour.
+"""
 
 import json
 import sys
@@ -9,6 +12,8 @@ import pytest
 from chaosctl.errors import RunError
 
 pytestmark = pytest.mark.processes
+
+NODE_PROGRAM = Path(__file__).with_name("recovering.py")
 
 EXPERIMENT = """
 name = "recovery"
@@ -29,17 +34,11 @@ def conformance_only(*values):
 
 @pytest.fixture
 def run_with(on_processes, tmp_path):
+    """Return a function that crashes n1 once, after which it has the given behaviour."""
+
     def run(behaviour, nodes=3, recovery_timeout="60s"):
-        command = [
-            sys.executable,
-            "-S",
-            str(Path(__file__).with_name("recovering.py")),
-            behaviour,
-            str(tmp_path / "kv"),
-        ]
-        return on_processes(
-            EXPERIMENT.format(command=json.dumps(command), nodes=nodes, recovery_timeout=recovery_timeout)
-        )
+        command = json.dumps([sys.executable, "-S", str(NODE_PROGRAM), behaviour, str(tmp_path / "kv")])
+        return on_processes(EXPERIMENT.format(command=command, nodes=nodes, recovery_timeout=recovery_timeout))
 
     return run
 
@@ -61,18 +60,19 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     ],
 )
 def test_a_partial_recovery_does_not_pass(run_with, behaviour, nodes, unserved):
-    run = run_with(behaviour, nodes, "1s")
+    run = run_with(behaviour, nodes, recovery_timeout="1s")
     [event] = run.events("not_recovered")
-    assert {one["kind"] for one in event["unserved"] if one["node"] == "n1" and one["is_required"]} == unserved
+    failures_of_n1 = [failure for failure in event["unserved"] if failure["node"] == "n1"]
+    assert {failure["kind"] for failure in failures_of_n1 if failure["is_required"]} == unserved
     assert "progress" in run.violated or (run.verdict == "unknown" and run.events("machine_busy")), run.why
 
 
 @pytest.mark.conformance
 def test_waiting_does_not_overwrite_lost_data(run_with):
-    assert run_with("forgets", 1).violated == {"linearizable"}
+    assert run_with("forgets", nodes=1).violated == {"linearizable"}
 
 
-DESCRIPTION = """from chaosctl.systems.system import System
+SYSTEM_FILE_TEMPLATE = """from chaosctl.systems.system import System
 class Mine(System):
     ports, workloads = (80,), ("key-value",)
     def start(self): return [["sleep", "600"]]
@@ -92,7 +92,7 @@ class Mine(System):
         conformance_only("term_led(self, client): {}['term']", "term_led raised KeyError"),
     ],
 )
-def test_a_programming_error_in_a_description_ends_the_run_with_its_line(on_processes, tmp_path, method, message):
-    (tmp_path / "mine.py").write_text(DESCRIPTION.format(method))
+def test_a_programming_error_in_a_system_file_ends_the_run_with_its_line(on_processes, tmp_path, method, message):
+    (tmp_path / "mine.py").write_text(SYSTEM_FILE_TEMPLATE.format(method))
     with pytest.raises(RunError, match=f"mine.py:8: {message}"):
         on_processes(f'name = "a"\nduration = "60s"\n[system]\nnodes = 1\nservice.kind = "{tmp_path}/mine.py"\n')

@@ -9,8 +9,8 @@ import pytest
 from chaosctl.errors import ExitCode
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.misbehaving import FLOOD_LINE, FLOOD_LINES
-from tests.runs.whole_program import experiment
-from tests.runtimes.leftovers import MARK, left_after
+from tests.runs.whole_program import echo_experiment
+from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
@@ -25,9 +25,11 @@ def run_with_tmpfs(program):
 
     def run(options, script):
         mount = f"mount -t tmpfs -o {options} tmpfs results"
-        if subprocess.run([*UNSHARED_SHELL, mount], cwd=program.folder, capture_output=True, check=False).returncode:
+        trial_mount = subprocess.run([*UNSHARED_SHELL, mount], cwd=program.folder, capture_output=True, check=False)
+        if trial_mount.returncode != 0:
             pytest.skip("this machine forbids mounts in user namespaces")
-        environment = os.environ | {MARK: program.mark}
+
+        environment = os.environ | {MARK_VARIABLE: program.mark}
         command = [*UNSHARED_SHELL, f"{mount} && {{ {script}\n}}"]
         result = subprocess.run(
             command,
@@ -38,29 +40,29 @@ def run_with_tmpfs(program):
             timeout=HANG_TIMEOUT_S,
             check=False,
         )
-        assert left_after(program.mark, timeout_s=0) == []
+        assert wait_for_leftovers(program.mark, timeout_s=0) == []
         return result
 
     return run
 
 
 def test_a_read_only_results_folder_is_named_before_anything_starts(program, run_with_tmpfs):
-    file = program.write(experiment(""))
+    file = program.write(echo_experiment("correct"))
     result = run_with_tmpfs("ro", f"{CHAOSCTL} run {file}")
     assert result.returncode == ExitCode.RUN_ERROR
-    assert result.stderr == ("results/correct cannot be written: Read-only file system. Choose another folder.\n")
+    assert result.stderr == "results/correct cannot be written: Read-only file system. Choose another folder.\n"
     assert result.stdout == ""
 
 
 def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     (program.folder / "results").write_text("not a folder")
-    result = program.run("run", program.write(experiment("")))
+    result = program.run("run", program.write(echo_experiment("correct")))
     assert result.returncode == ExitCode.RUN_ERROR
-    assert result.stderr == ("results/correct cannot be written: Not a directory. Choose another folder.\n")
+    assert result.stderr == "results/correct cannot be written: Not a directory. Choose another folder.\n"
 
 
 def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs):
-    file = program.write(experiment("", duration="60s"))
+    file = program.write(echo_experiment("correct", duration="60s"))
     result = run_with_tmpfs("size=192k", f"{CHAOSCTL} run {file}; echo exit $?; {CHAOSCTL} report")
     assert "No space left on device" in result.stderr
     assert "Traceback" not in result.stderr
@@ -70,7 +72,7 @@ def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs
 
 
 def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, run_with_tmpfs):
-    file = program.write(experiment("flood-stderr", duration="60s"))
+    file = program.write(echo_experiment("flood-stderr", duration="60s"))
     result = run_with_tmpfs("size=192k", f"{CHAOSCTL} run {file}; echo exit $?")
     assert "No space left on device" in result.stderr
     assert "Traceback" not in result.stderr
@@ -93,12 +95,16 @@ def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
 
 
 def test_a_flood_of_output_does_not_grow_the_runners_memory(program):
-    quiet = _peak_bytes(program, experiment("", duration="500ms"))
-    flooded = _peak_bytes(program, experiment("flood", "n2", duration="500ms", recovery_timeout="60s"))
-    assert flooded - quiet < FLOOD_LINES * len(FLOOD_LINE) / 10
+    quiet_bytes = measure_peak_bytes(program, echo_experiment("correct", duration="500ms"))
+    flooded_bytes = measure_peak_bytes(
+        program, echo_experiment("flood", "n2", duration="500ms", recovery_timeout="60s")
+    )
+
+    output_bytes = FLOOD_LINES * len(FLOOD_LINE)
+    assert flooded_bytes - quiet_bytes < output_bytes / 10
 
 
-def _peak_bytes(program, text):
+def measure_peak_bytes(program, text):
     """Return the most memory that any process of a run used."""
     process = program.start("run", "--quiet", program.write(text))
     process.stdout.read()
@@ -106,4 +112,4 @@ def _peak_bytes(program, text):
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN)  # A flooding node may answer too late.
-    return usage.ru_maxrss * 1024
+    return usage.ru_maxrss * 1024  # Linux counts in KiB.

@@ -84,7 +84,7 @@ def _own_folder_and_environment(tmp_path, monkeypatch):
         del os.environ[name]
 
 
-def chaosctl(*words):
+def run_command(*words):
     """Return a command's output, followed by its error."""
     result = CliRunner().invoke(app, list(words))
     assert isinstance(result.exception, BadInput | SystemExit | None), result.exception
@@ -95,11 +95,11 @@ def chaosctl(*words):
 def test_secrets_reach_the_service_but_not_the_results(tmp_path):
     (tmp_path / "service.py").write_text(LEAKY_SERVICE)
     (tmp_path / "secrets.toml").write_text(EXPERIMENT)
-    assert "secrets.toml:5: the environment variable MINE is not set" in chaosctl("run", "secrets.toml")
+    assert "secrets.toml:5: the environment variable MINE is not set" in run_command("run", "secrets.toml")
 
     os.environ["MINE"] = CREDENTIAL
-    assert "made-up" not in chaosctl("run", "secrets.toml")
-    assert "made-up" not in chaosctl("report", "--html", "--junit")
+    assert "made-up" not in run_command("run", "secrets.toml")
+    assert "made-up" not in run_command("report", "--html", "--junit")
 
     paths = [path for path in (tmp_path / "results").rglob("*") if path.is_file()]
     for path in paths:
@@ -163,12 +163,12 @@ def simulated(tmp_path_factory):
     """A folder with the experiment a.toml and the results of one simulation of it."""
     folder = tmp_path_factory.mktemp("simulated")
     (folder / "a.toml").write_text('name = "a"\nduration = "100ms"\nsystem = { pattern = "single", nodes = 1 }')
-    chaosctl("run", "--simulate", "-q", str(folder / "a.toml"), "--results", str(folder / "results"))
+    run_command("run", "--simulate", "-q", str(folder / "a.toml"), "--results", str(folder / "results"))
     return folder
 
 
 @pytest.fixture
-def run(simulated, tmp_path):
+def run_folder(simulated, tmp_path):
     """The run folder in a copy of `simulated`, which the test may change."""
     shutil.copytree(simulated, tmp_path, symlinks=True, dirs_exist_ok=True)
     return (tmp_path / "results/a/latest").resolve(strict=True)
@@ -182,31 +182,31 @@ def run(simulated, tmp_path):
         'system.command = ["touch", "MARK"]\nworkload.kind = "echo"',
     ],
 )
-def test_no_command_runs_code_that_a_run_folder_names(run, tmp_path, system):
+def test_no_command_runs_code_that_a_run_folder_names(run_folder, tmp_path, system):
     mark = tmp_path / "ran"  # The planted code creates this file.
-    (run / "mine.py").write_text(f"open({str(mark)!r}, 'w')")
+    (run_folder / "mine.py").write_text(f"open({str(mark)!r}, 'w')")
     system = system.replace("MARK", str(mark))
-    (run / "experiment.toml").write_text(f'name = "a"\nduration = "1s"\nfaults = []\n{system}')
+    (run_folder / "experiment.toml").write_text(f'name = "a"\nduration = "1s"\nfaults = []\n{system}')
 
     for command in COMMANDS_THAT_READ_RESULTS:
-        chaosctl(command, str(run))
+        run_command(command, str(run_folder))
         assert not mark.exists(), command
 
 
 @pytest.mark.parametrize("name", ["history.jsonl", "run.json", "experiment.toml", ".", ".."])
-def test_no_command_reads_through_a_link(run, tmp_path, name):
-    original = (run / name).resolve()
+def test_no_command_reads_through_a_link(run_folder, tmp_path, name):
+    original = (run_folder / name).resolve()
     outside = original.rename(tmp_path / "outside")
     original.symlink_to(outside)
 
     for command in COMMANDS_THAT_READ_RESULTS:
-        assert "is a link" in chaosctl(command, "results/a/latest"), command
+        assert "is a link" in run_command(command, "results/a/latest"), command
 
 
-def test_no_command_writes_through_a_link(run, tmp_path):
+def test_no_command_writes_through_a_link(run_folder, tmp_path):
     for name in ("report.html", ".report.html.half", "junit.xml", ".verdict.json.half", "../sweep"):
-        (run / name).symlink_to(tmp_path / "outside")
-    assert "report.html" in chaosctl("report", "--html", "--junit")
-    chaosctl("check", "--write")
-    assert "is a link" in chaosctl("sweep", "a.toml")
+        (run_folder / name).symlink_to(tmp_path / "outside")
+    assert "report.html" in run_command("report", "--html", "--junit")
+    run_command("check", "--write")
+    assert "is a link" in run_command("sweep", "a.toml")
     assert not (tmp_path / "outside").exists()

@@ -1,4 +1,7 @@
-"""Network faults between nodes and Maelstrom's services, in both runtimes."""
+"""Network faults between nodes and Maelstrom's services, in both runtimes.
+
+Each node of asks_service.py forwards its requests to lin-kv, so it serves exactly while it can reach that service.
+"""
 
 import json
 import sys
@@ -8,88 +11,87 @@ import pytest
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
-from chaosctl.verdict.machine import rate_not_kept
+from chaosctl.verdict.machine import describe_missed_rate
 from tests.runs import asks_service
 
-EXPERIMENT = """
-name = "asks-service"
-duration = "1500ms"
-grace = "400ms"
-seed = 3
-[system]
-pattern = "asks-service"
-nodes = 3
-[workload]
-kind = "key-value"
-clients = 6
-rate = 60
-timeout = "250ms"
-options = { keys = 2 }
-[[faults]]
-at = "500ms"
-duration = "500ms"
-"""
-EXPECT = '[expect]\nchecks = ["linearizable"]\n'
-ISOLATE_SERVICE = 'kind = "partition"\nshape = "isolate"\ntarget = "lin-kv"\n'
-RUNTIMES = ["simulate", pytest.param("on_processes", marks=[pytest.mark.processes, pytest.mark.thorough])]
+AS_PATTERN = 'pattern = "asks-service"'
+AS_COMMAND = f"command = {json.dumps([sys.executable, asks_service.__file__])}"
+
+
+def make_experiment(fault, system=AS_PATTERN):
+    """Return an experiment whose middle third has one fault with these keys."""
+    return f"""
+        name = "asks-service"
+        duration = "1500ms"
+        grace = "400ms"
+        seed = 3
+        system = {{ {system}, nodes = 3 }}
+        workload = {{ kind = "key-value", clients = 6, rate = 60, timeout = "250ms", options = {{ keys = 2 }} }}
+        faults = [{{ at = "500ms", duration = "500ms", {fault} }}]
+        expect = {{ checks = ["linearizable"] }}
+    """
 
 
 @pytest.fixture(autouse=True)
-def _pattern(install):
+def _install_pattern(install):
     install("asks-service", "tests.runs.asks_service:ASKS_SERVICE")
 
 
-@pytest.fixture(params=RUNTIMES)
-def run(request):
-    """Run an experiment in either runtime."""
-    runtime = request.getfixturevalue(request.param)
-    command = f"command = {json.dumps([sys.executable, asks_service.__file__])}"
-    system = 'pattern = "asks-service"' if request.param == "simulate" else command
-    return lambda text: runtime(text.replace('pattern = "asks-service"', system) + EXPECT)
+@pytest.mark.parametrize(
+    ("runtime", "system"),
+    [
+        pytest.param("simulate", AS_PATTERN, id="simulation"),
+        pytest.param("on_processes", AS_COMMAND, id="processes", marks=[pytest.mark.processes, pytest.mark.thorough]),
+    ],
+)
+def test_an_isolated_service_is_unavailable_until_the_partition_heals(request, runtime, system):
+    run_experiment = request.getfixturevalue(runtime)
 
+    run = run_experiment(make_experiment('kind = "partition", shape = "isolate", target = "lin-kv"', system))
 
-def test_an_isolated_service_is_unavailable_until_the_partition_heals(run):
-    result = run(EXPERIMENT + ISOLATE_SERVICE)
-    assert result.as_expected, result.why
-    if why := rate_not_kept(result.finished.recording):
+    assert run.as_expected, run.why
+    if why := describe_missed_rate(run.finished.recording):
         pytest.skip(why)
-    before, during, after = (result.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
+    before, during, after = (run.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
     assert during < min(before, after) / 2
 
 
-@pytest.mark.parametrize(
-    "fault",
-    [
-        'kind = "partition"\nshape = "isolate"\ntarget = "n1"\n',
-        'kind = "partition"\nshape = "one-way"\nfrom = "lin-kv"\nto = "n1"\n',
-        'kind = "partition"\ngroups = [["n1", "n2", "n3"], ["lin-kv", "n2", "n3"]]\n',
-        'kind = "loss"\nprobability = 1.0\nfrom = "n1"\nto = "lin-kv"\n',
-        'kind = "delay"\nlatency = { distribution = "constant", mean = "300ms" }\nfrom = "lin-kv"\nto = "n1"\n',
-    ],
-)
+SEPARATING_FAULTS = {
+    "isolated node": 'kind = "partition", shape = "isolate", target = "n1"',
+    "one-way partition": 'kind = "partition", shape = "one-way", from = "lin-kv", to = "n1"',
+    "overlapping groups": 'kind = "partition", groups = [["n1", "n2", "n3"], ["lin-kv", "n2", "n3"]]',
+    "loss": 'kind = "loss", probability = 1.0, from = "n1", to = "lin-kv"',
+    "delay": 'kind = "delay", latency = { distribution = "constant", mean = "300ms" }, from = "lin-kv", to = "n1"',
+}
+
+
+@pytest.mark.parametrize("fault", SEPARATING_FAULTS.values(), ids=SEPARATING_FAULTS)
 def test_a_fault_can_separate_one_node_from_a_service(simulate, fault):
-    result = simulate(EXPERIMENT + fault + EXPECT)
-    assert result.verdict == "pass"
-    separated, connected = (result.metric("availability", phase="faults", node=node) for node in ("n1", "n2"))
+    run = simulate(make_experiment(fault))
+
+    assert run.verdict == "pass"
+    separated = run.metric("availability", phase="faults", node="n1")
+    connected = run.metric("availability", phase="faults", node="n2")
     assert separated < connected / 2
 
 
 def test_a_service_can_be_in_a_partition_group(simulate):
-    result = simulate(EXPERIMENT + 'kind = "partition"\ngroups = [["n1", "lin-kv"], ["rest"]]\n')
-    assert result.metric("availability", phase="faults", node="n1") > 0.9
-    assert result.metric("availability", phase="faults", node="n3") < 0.3
+    run = simulate(make_experiment('kind = "partition", groups = [["n1", "lin-kv"], ["rest"]]'))
+
+    assert run.metric("availability", phase="faults", node="n1") > 0.9
+    assert run.metric("availability", phase="faults", node="n3") < 0.3
 
 
 @pytest.mark.parametrize(
     ("fault", "message"),
     [
-        ('kind = "partition"\ngroups = [["lin-kvv"], ["rest"]]\n', 'Did you mean "lin-kv"'),
-        ('kind = "partition"\nshape = "isolate"\ntarget = "seq-kw"\n', 'Did you mean "seq-kv"'),
-        ('kind = "loss"\nprobability = 1.0\nto = "lin-tos"\n', 'Did you mean "lin-tso"'),
-        ('kind = "crash"\ntarget = "lin-kv"\n', '"lin-kv" is a service'),
-        ('kind = "pause"\ntarget = "lww-kv"\n', '"lww-kv" is a service'),
+        ('kind = "partition", groups = [["lin-kvv"], ["rest"]]', 'Did you mean "lin-kv"'),
+        ('kind = "partition", shape = "isolate", target = "seq-kw"', 'Did you mean "seq-kv"'),
+        ('kind = "loss", probability = 1.0, to = "lin-tos"', 'Did you mean "lin-tso"'),
+        ('kind = "crash", target = "lin-kv"', '"lin-kv" is a service'),
+        ('kind = "pause", target = "lww-kv"', '"lww-kv" is a service'),
     ],
 )
 def test_invalid_service_targets_are_rejected(fault, message):
     with pytest.raises(BadInput, match=message):
-        load(EXPERIMENT + fault, catalogue())
+        load(make_experiment(fault), catalogue())

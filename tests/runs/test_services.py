@@ -7,11 +7,12 @@ from pathlib import Path
 import pytest
 
 pytestmark = pytest.mark.processes
-NODE = Path(__file__).parents[2] / "examples" / "services" / "proxy.py"
+PROXY_PROGRAM = Path(__file__).parents[2] / "examples" / "services" / "proxy.py"
 
 
-def experiment(service, fault=""):
-    command = json.dumps([sys.executable, "-S", str(NODE), service])
+def make_experiment(service, fault=""):
+    """Return an experiment whose nodes forward every request to this service."""
+    command = json.dumps([sys.executable, "-S", str(PROXY_PROGRAM), service])
     return f"""
         name = "by-{service}"
         duration = "700ms"
@@ -33,18 +34,24 @@ def experiment(service, fault=""):
 
 
 def test_a_proxy_for_lin_kv_is_linearizable(on_processes):
-    assert on_processes(experiment("lin-kv")).verdict == "pass"
+    assert on_processes(make_experiment("lin-kv")).verdict == "pass"
 
 
 def test_a_proxy_for_seq_kv_has_stale_reads(on_processes):
-    run = on_processes(experiment("seq-kv"))
+    run = on_processes(make_experiment("seq-kv"))
     assert (run.verdict, run.violated) == ("fail", {"linearizable"})
 
 
 def test_a_fault_may_be_aimed_between_a_node_and_a_service(on_processes):
-    fault = (
-        '[[faults]]\nkind = "loss"\nprobability = 1.0\nfrom = "n1"\nto = "lin-kv"\nat = "300ms"\nduration = "200ms"\n'
-    )
-    run = on_processes(experiment("lin-kv", fault))
+    fault = """
+        [[faults]]
+        kind = "loss"
+        probability = 1.0
+        from = "n1"
+        to = "lin-kv"
+        at = "300ms"
+        duration = "200ms"
+    """
+    run = on_processes(make_experiment("lin-kv", fault))
     assert run.verdict == "pass"
     assert "fail" in run.outcomes("read") or "info" in run.outcomes("write")

@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.cli import plans
 from chaosctl.errors import ExitCode
-from chaosctl.runner import run as runner
+from chaosctl.runner import slow_motion
 from chaosctl.runner.plan import MAX_SCRIPT_DELAY_S, Plan, TimeLimit
 from chaosctl.runtimes import delays
 from tests.conftest import plan_of
@@ -40,10 +40,12 @@ HEARTBEAT_S = 0.02
 LATENCY_S = 0.001
 """The default latency of a link."""
 
+NO_STALLS = delays.StallSummary(longest_s=0.0, mean_s=0.0)
+
 
 def stall_needing(slowdown, limit_s):
     """Return the length of a stall that fits into `limit_s` at this slowdown, but not at the next lower one."""
-    return (slowdown - 0.5) * limit_s / delays.MARGIN
+    return (slowdown - 0.5) * limit_s / delays.SAFETY_FACTOR
 
 
 def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
@@ -80,8 +82,8 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
 def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, mean_s, overrides, slowdown):
     result = SimpleNamespace(exit_code=ExitCode.PASSED)
     run_on_processes = Mock(return_value=result)
-    monkeypatch.setattr(runner, "run_on_processes", run_on_processes)
-    monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(longest_s, mean_s))
+    monkeypatch.setattr(slow_motion, "run_on_processes", run_on_processes)
+    monkeypatch.setattr(delays, "measure_stalls", lambda: delays.StallSummary(longest_s, mean_s))
 
     assert plans.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is result
 
@@ -91,16 +93,24 @@ def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, m
     assert capsys.readouterr().err == notice
 
 
-@pytest.mark.parametrize(("nodes", "share", "factor"), [(20, 0.1, 1), (100, 1.0, 15), (100, 0.5, 30), (100, 0.01, 100)])
-def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, share, factor):
+@pytest.mark.parametrize(
+    ("nodes", "cpu_share", "slowdown"),
+    [
+        pytest.param(20, 0.1, 1, id="few-nodes"),
+        pytest.param(100, 1.0, 15, id="idle"),
+        pytest.param(100, 0.5, 30, id="half-the-cpu"),
+        pytest.param(100, 0.01, 100, id="capped"),
+    ],
+)
+def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, cpu_share, slowdown):
     """100 nodes need 100 * 100 * 200 us, or 1 s on two CPUs, within five heartbeats. The margin makes that 15."""
-    monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0, share))
+    monkeypatch.setattr(delays, "measure_stalls", lambda: NO_STALLS._replace(cpu_share=cpu_share))
     monkeypatch.setattr("os.cpu_count", lambda: 2)
-    assert delays.choose_slowdown(shortest_timeout=HEARTBEAT_S, latency=LATENCY_S, nodes=nodes) == factor
+    assert delays.choose_slowdown(shortest_timeout=HEARTBEAT_S, latency=LATENCY_S, nodes=nodes) == slowdown
 
 
 def test_an_unknown_run_on_a_busy_machine_is_repeated_more_slowly(monkeypatch, capsys, tmp_path):
-    monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
+    monkeypatch.setattr(delays, "measure_stalls", lambda: NO_STALLS)
     monkeypatch.setattr(Plan, "shortest_timeout", TimeLimit(1e-6, "timeout"))  # Any machine is too busy for this.
     unreachable_threshold = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]
     finished = plans.run_one(plan_of(EXPERIMENT, overrides=unreachable_threshold), tmp_path, simulate=False)
@@ -110,18 +120,19 @@ def test_an_unknown_run_on_a_busy_machine_is_repeated_more_slowly(monkeypatch, c
 
 
 @pytest.mark.parametrize(
-    ("has_suspected_check", "second_verdict", "kept_run"), [(True, "pass", 0), (True, "fail", 1), (False, "pass", 1)]
+    ("has_suspected_check", "second_verdict", "index_of_kept_run"),
+    [(True, "pass", 0), (True, "fail", 1), (False, "pass", 1)],
 )
 def test_a_slower_repetition_confirms_a_suspected_check_but_does_not_clear_it(
-    monkeypatch, tmp_path, has_suspected_check, second_verdict, kept_run
+    monkeypatch, tmp_path, has_suspected_check, second_verdict, index_of_kept_run
 ):
     first = SimpleNamespace(has_suspected_check=has_suspected_check)
     runs = [
         SimpleNamespace(exit_code=ExitCode.UNKNOWN, recording=None, verdict=first),
         SimpleNamespace(verdict=SimpleNamespace(verdict=second_verdict)),
     ]
-    waiting = iter(runs)
-    monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
-    monkeypatch.setattr(runner, "slowdown_needed", lambda _: 5)
-    monkeypatch.setattr(runner, "run_on_processes", lambda *_: next(waiting))
-    assert runner.run_slow_enough(plan_of(EXPERIMENT), tmp_path) is runs[kept_run]
+    remaining_runs = iter(runs)
+    monkeypatch.setattr(delays, "measure_stalls", lambda: NO_STALLS)
+    monkeypatch.setattr(slow_motion, "slowdown_needed", lambda _: 5)
+    monkeypatch.setattr(slow_motion, "run_on_processes", lambda *_: next(remaining_runs))
+    assert slow_motion.run_slow_enough(plan_of(EXPERIMENT), tmp_path) is runs[index_of_kept_run]

@@ -11,7 +11,8 @@ from chaosctl.experiment.dump import dump
 from tests.conftest import plan_of
 
 
-def slow_network(pattern):
+def on_slow_network(pattern):
+    """Return an experiment with 100 ms of latency that sets no timeout."""
     return f"""
 name = "far-apart"
 duration = "8s"
@@ -26,64 +27,78 @@ faults = [{{ kind = "crash", target = "n1", at = "6s", restart_after = "1s" }}]
 @pytest.mark.conformance
 @pytest.mark.parametrize("pattern", catalogue().patterns)
 def test_every_pattern_passes_on_a_slow_network_with_its_defaults(pattern, simulate):
-    assert simulate(slow_network(pattern)).verdict == "pass"
+    assert simulate(on_slow_network(pattern)).verdict == "pass"
 
 
 def test_the_suggested_timeouts_work(simulate, tmp_path):
-    text = slow_network("raft-election")
-    short = ["system.options.election_timeout_min=100ms", "system.options.election_timeout_max=201ms"]
-    short += ["workload.timeout=300ms"]
+    text = on_slow_network("raft-election")
+    short_timeouts = [
+        "system.options.election_timeout_min=100ms",
+        "system.options.election_timeout_max=201ms",
+        "workload.timeout=300ms",
+    ]
     file = tmp_path / "far.toml"
     file.write_text(text)
-    shown = CliRunner().invoke(app, ["validate", str(file), *(f"--set={each}" for each in short)]).stdout
-    derived, advice = shown.splitlines()[1:3]
+
+    set_options = [f"--set={override}" for override in short_timeouts]
+    output = CliRunner().invoke(app, ["validate", str(file), *set_options]).stdout
+    derived, advice = output.splitlines()[1:3]
     assert 'a round trip of 200 ms: system.options.request_timeout = "2s"' in derived
-    run = simulate(text, overrides=short)
+
+    run = simulate(text, overrides=short_timeouts)
     assert run.verdict == "unknown"
     assert advice in run.why
+
     suggested = [f"{key}={value}" for key, value in re.findall(r'(\S+) = "(\w+)"', advice)]
-    assert len(suggested) == len(short)
+    assert len(suggested) == len(short_timeouts)
     assert simulate(text, overrides=suggested).verdict == "pass"
 
 
 @pytest.mark.parametrize(("latency", "timeout"), [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
 def test_a_short_client_timeout_is_unknown_instead_of_a_failure(simulate, latency, timeout):
     """An operation takes at least two round trips, so none is answered in time."""
-    text, common = slow_network("quorum-register"), [f"network.latency={latency}", "grace=2s"]
-    run = simulate(text, overrides=[*common, f"workload.timeout={timeout}"])
+    text = on_slow_network("quorum-register")
+    overrides = [f"network.latency={latency}", "grace=2s"]
+
+    run = simulate(text, overrides=[*overrides, f"workload.timeout={timeout}"])
     assert run.verdict == "unknown"
     suggested = re.findall(r'workload.timeout = "(.+?)"', run.why)[0]
-    assert simulate(text, overrides=[*common, f"workload.timeout={suggested}"]).verdict == "pass"
+    assert simulate(text, overrides=[*overrides, f"workload.timeout={suggested}"]).verdict == "pass"
 
 
-def test_only_explicit_timeouts_are_saved():
-    given = dump(plan_of(slow_network("raft"), overrides=["workload.timeout=1s"]).experiment)
-    assert plan_of(given).experiment.workload.timeout == 1
-    derived = dump(plan_of(slow_network("raft")).experiment)
-    assert plan_of(derived).experiment.workload.timeout == 10
-    assert list(plan_of(derived, overrides=["network.latency=1ms"]).timeouts.notes()) == []
+def test_an_explicit_timeout_is_saved():
+    saved = dump(plan_of(on_slow_network("raft"), overrides=["workload.timeout=1s"]).experiment)
+
+    assert plan_of(saved).experiment.workload.timeout == 1
+
+
+def test_a_default_timeout_is_not_saved_but_derived_again():
+    saved = dump(plan_of(on_slow_network("raft")).experiment)
+
+    assert plan_of(saved).experiment.workload.timeout == 10
+    assert list(plan_of(saved, overrides=["network.latency=1ms"]).timeouts.notes()) == []
 
 
 def test_a_fault_that_comes_before_the_first_election_is_named():
-    assert plan_of(slow_network("raft")).timeouts.advice == ""
-    assert 'Add 4 s to "duration"' in plan_of(slow_network("raft"), overrides=["faults[0].at=1s"]).timeouts.advice
+    assert plan_of(on_slow_network("raft")).timeouts.advice == ""
+    assert 'Add 4 s to "duration"' in plan_of(on_slow_network("raft"), overrides=["faults[0].at=1s"]).timeouts.advice
 
 
 def test_heartbeats_stay_shorter_than_a_configured_timeout():
-    lengths = plan_of(slow_network("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
+    lengths = plan_of(on_slow_network("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
     assert 3 * lengths["heartbeat"] < lengths["suspect"]
 
 
 @pytest.mark.parametrize("option", ["reconcile", "lock_timeout"])
 def test_grace_ignores_an_effectively_infinite_timeout(option):
-    text = slow_network("outbox")
+    text = on_slow_network("outbox")
     assert plan_of(text, overrides=[f"system.options.{option}=1h"]).grace == plan_of(text).grace
     assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace > 30
 
 
 def test_a_latency_without_a_finite_mean_gives_a_finite_run():
-    heavy = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
-    assert plan_of(slow_network("raft"), overrides=[heavy]).grace < 10
+    heavy_tail = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
+    assert plan_of(on_slow_network("raft"), overrides=[heavy_tail]).grace < 10
 
 
 def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):

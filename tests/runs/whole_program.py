@@ -11,15 +11,15 @@ from pathlib import Path
 
 from chaosctl.errors import ExitCode
 from tests.conftest import HANG_TIMEOUT_S
-from tests.runtimes.leftovers import MARK
+from tests.runtimes.leftovers import MARK_VARIABLE
 
-NODE = Path(__file__).with_name("misbehaving.py")
+NODE_PROGRAM = Path(__file__).with_name("misbehaving.py")
 
 
 PARALLEL_RUNS = 4
 """Can exceed the number of cores, because runs mostly wait."""
 
-ALWAYS_ANSWERS = {"", "forward", "leave-child", "long-line", "malformed", "nest", "unknown-dest", "wrong"}
+ALWAYS_ANSWERS = {"correct", "forward", "leave-child", "long-line", "malformed", "nest", "unknown-dest", "wrong"}
 """Behaviours that answer every request."""
 
 LONG_TIMEOUT = "30s"
@@ -27,7 +27,7 @@ SHORT_TIMEOUT = "200ms"
 SHORT_RECOVERY_TIMEOUT = "2s"
 
 
-def experiment(
+def echo_experiment(
     behaviour: str,
     *arguments: str,
     nodes: int = 2,
@@ -38,16 +38,19 @@ def experiment(
     recovery_timeout: str | None = None,
     more: str = "",
 ) -> str:
-    """Return the TOML of an echo experiment on `misbehaving.py`, followed by `more`."""
-    command = command or [sys.executable, "-S", str(NODE), behaviour, *arguments]
+    """Return the TOML of an echo experiment on `misbehaving.py`, followed by the TOML in `more`."""
+    command = command or [sys.executable, "-S", str(NODE_PROGRAM), behaviour, *arguments]
     exit_policy = f'on_exit = "{on_exit}"' if on_exit else ""
     # A long timeout costs nothing if every request is answered. `more` may add a fault that prevents this.
     always_answers = behaviour in ALWAYS_ANSWERS and not more
+    timeout = LONG_TIMEOUT if always_answers else SHORT_TIMEOUT
+    if recovery_timeout is None:
+        recovery_timeout = LONG_TIMEOUT if always_answers else SHORT_RECOVERY_TIMEOUT
     return f"""\
-name = "{behaviour or "correct"}"
+name = "{behaviour}"
 duration = "{duration}"
 grace = "{grace}"
-recovery_timeout = "{recovery_timeout or (LONG_TIMEOUT if always_answers else SHORT_RECOVERY_TIMEOUT)}"
+recovery_timeout = "{recovery_timeout}"
 seed = 1
 [system]
 nodes = {nodes}
@@ -57,7 +60,7 @@ command = {json.dumps(command)}
 kind = "echo"
 clients = 4
 rate = 100
-timeout = "{LONG_TIMEOUT if always_answers else SHORT_TIMEOUT}"
+timeout = "{timeout}"
 [expect]
 checks = ["echo"]
 {more}
@@ -81,7 +84,7 @@ class Program:
         return subprocess.Popen(
             [sys.executable, "-m", "chaosctl", *arguments],
             cwd=self.folder,
-            env=os.environ | {MARK: self.mark} | environment,
+            env=os.environ | {MARK_VARIABLE: self.mark} | environment,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,

@@ -6,7 +6,7 @@ to them. A program is what runs on a node. Times are in nanoseconds, so `5 * MS`
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 from outcome import Value
@@ -18,12 +18,16 @@ from chaosctl.runtimes.simulation import Simulation, run_simulated
 
 MS = 1_000_000
 
+ANY_SEED = 1
+"""For tests whose outcome does not depend on the seed."""
 
-class Scripted:
+
+class FunctionProgram:
     """A program that runs one async function, and marks all input as ignored."""
 
     def __init__(self, host: SimulatedHost, body: Callable[[SimulatedHost], Awaitable[None]]) -> None:
-        self.host, self.body = host, body
+        self.host = host
+        self.body = body
 
     async def run(self) -> None:
         await self.body(self.host)
@@ -56,38 +60,39 @@ class Echo:
         trio.lowlevel.reschedule(task, Value(line))
 
 
+class Exit(NamedTuple):
+    node: str
+    incarnation: int
+    status: int
+
+
 @dataclass
 class Output:
-    """What the nodes of a run did, in order.
+    """What the nodes of a run did, in order."""
 
-    `lines` has (node, line), `exits` has (node, incarnation, status), and `log` has both as text.
-    """
-
-    lines: list[tuple[str, bytes]] = field(default_factory=list)
-    exits: list[tuple[str, int, int]] = field(default_factory=list)
+    lines: list[str] = field(default_factory=list)
+    exits: list[Exit] = field(default_factory=list)
     log: list[str] = field(default_factory=list)
+    """Both lines and exits, as text."""
 
-    def on_line(self, node: str, line: bytes) -> None:
-        self.lines.append((node, line))
+    def on_line(self, _node: str, line: bytes) -> None:
+        self.lines.append(line.decode())
         self.log.append(line.decode())
 
     def on_exit(self, node: str, incarnation: int, status: int) -> None:
-        self.exits.append((node, incarnation, status))
+        self.exits.append(Exit(node, incarnation, status))
         self.log.append(f"exit {status}")
-
-    def texts(self) -> list[str]:
-        return [line.decode() for _, line in self.lines]
 
 
 def launch(node: str = "n1", incarnation: int = 0, *, wipe: bool = False, **settings: Any) -> Launch:
     """Describe a start of a node. `incarnation` counts its earlier starts, and `wipe` empties its disk."""
-    return Launch(node, incarnation, None, Settings(incarnation=incarnation, **settings), wipe)
+    return Launch(node, incarnation, command=None, settings=Settings(incarnation=incarnation, **settings), wipe=wipe)
 
 
 def simulate(
     scenario: Callable[[Simulation], Awaitable[None]],
     program: Callable[[SimulatedHost], Program] = Echo,
-    seed: int = 1,
+    seed: int = ANY_SEED,
 ) -> Output:
     """Simulate `scenario` with `program` on every node."""
     output = Output()
@@ -103,4 +108,4 @@ def simulate(
 
 def program_of(function: Callable[[SimulatedHost], Awaitable[None]]) -> Callable[[SimulatedHost], Program]:
     """Return the program that runs this function."""
-    return lambda host: Scripted(host, function)
+    return lambda host: FunctionProgram(host, function)

@@ -9,23 +9,33 @@ from chaosctl.runtimes.lines import MAX_LINE_BYTES, LineSplitter
 @given(st.lists(st.binary(max_size=20).map(lambda line: line.replace(b"\n", b""))), st.data())
 def test_chunk_boundaries_do_not_change_the_lines(expected, data):
     stream = b"".join(line + b"\n" for line in expected)
-    splitter, seen = LineSplitter(), []
+    splitter = LineSplitter()
+
+    lines = []
     while stream:
         size = data.draw(st.integers(1, len(stream)))
-        seen += splitter.feed(stream[:size])
+        lines += splitter.feed(stream[:size])
         stream = stream[size:]
-    assert seen == expected
-    assert splitter.rest() == b""
+
+    assert lines == expected
+    assert splitter.unfinished_line() == b""
 
 
-def test_only_lines_over_the_limit_are_skipped():
+def test_a_line_of_the_maximum_length_is_kept():
     splitter = LineSplitter()
     assert splitter.feed(b"x" * MAX_LINE_BYTES) == []
     assert splitter.feed(b"\n") == [b"x" * MAX_LINE_BYTES]
+    assert splitter.take_too_long() == []
+
+
+def test_a_longer_line_is_skipped_and_reported_once():
+    splitter = LineSplitter()
     assert splitter.feed(b"y" * (MAX_LINE_BYTES + 1)) == []
     assert splitter.feed(b"z" * MAX_LINE_BYTES) == []
     assert splitter.feed(b"zz\nnext\n") == [b"next"]
-    assert [head[:2] for head in splitter.take_too_long()] == [b"yy"]
+
+    [excerpt] = splitter.take_too_long()
+    assert excerpt.startswith(b"yy")
     assert splitter.take_too_long() == []
 
 
@@ -33,4 +43,4 @@ def test_an_endless_line_is_not_buffered():
     splitter = LineSplitter()
     for _ in range(100):
         splitter.feed(b"x" * (1 << 16))
-    assert len(splitter.rest()) == 0
+    assert len(splitter.unfinished_line()) == 0

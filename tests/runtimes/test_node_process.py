@@ -1,6 +1,6 @@
 """A built-in node as a standalone process that speaks Maelstrom's protocol on stdin and stdout.
 
-Keyword arguments of `start_node` are the node's settings. "fly" is a message type that no pattern knows, so the
+Keyword arguments of `start_node` are the node's settings. No pattern has the message type "unknown", so the
 node answers it with an error.
 """
 
@@ -20,14 +20,18 @@ from tests.conftest import HANG_TIMEOUT_S
 pytestmark = pytest.mark.processes
 
 
+INIT = {"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]}
+READ_BYTES = 1 << 16
+
+
 class NodeProcess:
     """`python -m chaosctl.node PATTERN` on two pipes."""
 
-    def __init__(self, pattern="paxos", arguments=(), **settings):
+    def __init__(self, pattern="paxos", python_options=(), **settings):
         environment = dict(os.environ)
         if settings:
             environment["CHAOSCTL_NODE"] = json.dumps({"events": True, **settings})
-        command = [sys.executable, *arguments, "-m", "chaosctl.node", pattern]
+        command = [sys.executable, *python_options, "-m", "chaosctl.node", pattern]
         pipe = subprocess.PIPE
         self.popen = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment)
         self.unread_bodies = []
@@ -38,19 +42,21 @@ class NodeProcess:
         self.popen.stdin.write(("\n".join(lines) + "\n").encode())
         self.popen.stdin.flush()
 
-    def init(self):
-        self.send({"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]})
+    def initialize(self):
+        """Send init, and wait for the answer."""
+        self.send(INIT)
+        self.wait_for("init_ok")
 
     def wait_for(self, kind):
         """Read until a body of this type comes, and return it."""
         deadline = time.monotonic() + HANG_TIMEOUT_S
-        while (left := deadline - time.monotonic()) > 0:
+        while (remaining_s := deadline - time.monotonic()) > 0:
             for body in self.unread_bodies:
                 if body["type"] == kind:
                     self.unread_bodies.remove(body)
                     return body
-            if select.select([self.popen.stdout], [], [], left)[0]:
-                chunk = os.read(self.popen.stdout.fileno(), 65536)
+            if select.select([self.popen.stdout], [], [], remaining_s)[0]:
+                chunk = os.read(self.popen.stdout.fileno(), READ_BYTES)
                 assert chunk, f"the node ended: {self.popen.stderr.read().decode()}"
                 *lines, self._partial_line = (self._partial_line + chunk).split(b"\n")
                 self.unread_bodies += [json.loads(line)["body"] for line in lines]
@@ -58,21 +64,21 @@ class NodeProcess:
 
     def close(self):
         """Close its stdin and return (exit status, the rest of stdout, stderr)."""
-        out, err = self.popen.communicate(timeout=HANG_TIMEOUT_S)
-        return self.popen.returncode, out.decode(), err.decode()
+        stdout, stderr = self.popen.communicate(timeout=HANG_TIMEOUT_S)
+        return self.popen.returncode, stdout.decode(), stderr.decode()
 
 
 @pytest.fixture
 def start_node():
     """Return a function that starts a `NodeProcess`. All are killed after the test."""
-    started = []
+    nodes = []
 
     def start(*arguments, **settings):
-        started.append(NodeProcess(*arguments, **settings))
-        return started[-1]
+        nodes.append(NodeProcess(*arguments, **settings))
+        return nodes[-1]
 
     yield start
-    for node in started:
+    for node in nodes:
         if node.popen.poll() is None:
             node.popen.kill()
         node.popen.communicate()
@@ -80,7 +86,7 @@ def start_node():
 
 def test_node_runs_without_settings_and_emits_no_events(start_node):
     node = start_node()
-    node.init()
+    node.send(INIT)
     assert node.wait_for("init_ok")["in_reply_to"] == 1
     node.send({"type": "propose", "msg_id": 2, "value": "x"})
     prepare = node.wait_for("prepare")
@@ -90,22 +96,21 @@ def test_node_runs_without_settings_and_emits_no_events(start_node):
 
 def test_node_reads_several_lines_in_one_read(start_node):
     node = start_node()
-    init = {"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]}
-    node.send(init, {"type": "fly", "msg_id": 2}, {"type": "fly", "msg_id": 3})
+    node.send(INIT, {"type": "unknown", "msg_id": 2}, {"type": "unknown", "msg_id": 3})
     assert [node.wait_for("error")["in_reply_to"] for _ in range(2)] == [2, 3]
 
 
 def test_node_exits_when_stdin_closes(start_node):
     node = start_node()
-    node.init()
-    node.wait_for("init_ok")
+    node.initialize()
+
     assert node.close() == (0, "", "")
 
 
 def test_node_does_not_import_the_cli(start_node):
-    node = start_node("paxos", ("-X", "importtime"))
-    node.init()
-    node.wait_for("init_ok")
+    node = start_node(python_options=("-X", "importtime"))
+    node.initialize()
+
     _, _, imported = node.close()
     assert "trio" in imported
     for package in ("typer", "rich", "pydantic", "chaosctl.cli", "chaosctl.experiment"):
@@ -115,14 +120,14 @@ def test_node_does_not_import_the_cli(start_node):
 def test_synced_state_survives_a_kill(start_node, tmp_path):
     settings = {"pattern": "paxos", "directory": str(tmp_path)}
     node = start_node(**settings, incarnation=0)
-    node.init()
-    node.wait_for("init_ok")
+    node.initialize()
+
     node.send({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
     node.wait_for("synced")
     node.popen.kill()
+
     restarted = start_node(**settings, incarnation=1)
-    restarted.init()
-    restarted.wait_for("init_ok")
+    restarted.initialize()
     restarted.send({"type": "prepare", "msg_id": 3, "ballot": [3, "n9"]}, src="n9")
     assert restarted.wait_for("refused")["promised"] == [7, "n9"]
 
@@ -131,8 +136,8 @@ def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
     node = start_node(
         directory=str(tmp_path), armed=[{"name": "acceptor.reply.promise:pre", "nth": 1, "action": "crash"}]
     )
-    node.init()
-    node.wait_for("init_ok")
+    node.initialize()
+
     node.send({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
     assert node.wait_for("point_reached")["nth"] == 1
     status, rest, stderr = node.close()
@@ -151,7 +156,7 @@ def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
 )
 def test_invalid_settings_exit_2_with_a_message(start_node, pattern, settings, message):
     node = start_node(pattern, **settings)
-    node.init()
+    node.send(INIT)
     status, _, stderr = node.close()
     assert status == 2
     assert message in stderr
@@ -160,13 +165,13 @@ def test_invalid_settings_exit_2_with_a_message(start_node, pattern, settings, m
 
 def test_node_blocks_on_unread_output_and_loses_no_line(start_node):
     node = start_node()
-    node.init()
-    node.wait_for("init_ok")
-    bodies = [{"type": "fly" + "x" * 1000, "msg_id": number} for number in range(3000)]
+    node.initialize()
+
+    bodies = [{"type": "unknown" + "x" * 1000, "msg_id": number} for number in range(3000)]
     writer = threading.Thread(target=node.send, args=bodies)  # 3 MB: more than the pipes and the buffer take.
     writer.start()
     writer.join(timeout=0.5)
     assert writer.is_alive(), "the node kept reading although its output was full"
     answers = [node.wait_for("error")["in_reply_to"] for _ in bodies]
     writer.join()
-    assert answers == list(range(3000))
+    assert answers == [body["msg_id"] for body in bodies]

@@ -23,13 +23,22 @@ from chaosctl.runtimes.delays import MANY_NODES
 from chaosctl.runtimes.processes import Processes
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.supervisor import Supervisor
+from chaosctl.units import NS_PER_MS
 from tests.conftest import HANG_TIMEOUT_S
-from tests.runtimes.leftovers import MARK, children_of, left_after, marked, open_pipes_and_sockets
+from tests.runtimes.leftovers import (
+    MARK_VARIABLE,
+    children_of,
+    marked_processes,
+    open_pipes_and_sockets,
+    wait_for_leftovers,
+)
 
 pytestmark = pytest.mark.processes
 
-MS = 1_000_000
 MIB = 1 << 20
+MANY_LINES = 5_000
+"""Far more than one read of a pipe returns."""
+
 INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1","n2","n3"]}}'
 
 
@@ -58,7 +67,7 @@ class Cluster:
     def on_exit(self, node, incarnation, status):
         self.log.append((node, "exit"))
         self.exits[node, incarnation] = status
-        self.unread[node] = self.runtime.inbox_left(node)
+        self.unread[node] = self.runtime.unread_line_count(node)
 
     def on_problem(self, node, why, line):
         self.problems.append((node, why, line))
@@ -67,11 +76,21 @@ class Cluster:
         settings = Settings(directory=str(self.folder / node / "data"), incarnation=incarnation)
         self.runtime.start(Launch(node, incarnation, command, settings, wipe))
 
+    def start_built_in(self, node, incarnation=0):
+        """Start a node of a built-in pattern, and send it init."""
+        directory = str(self.folder / node / "data")
+        settings = Settings(pattern="raft-election", directory=directory, incarnation=incarnation)
+        self.runtime.start(Launch(node, incarnation, command=None, settings=settings))
+        self.runtime.deliver(node, INIT)
+
+    async def wait_for_init_ok(self, node):
+        await self.wait_until(lambda: any(b"init_ok" in line for line in self.lines[node]))
+
     async def wait_for_exit(self, node):
         """Wait until the node's first incarnation has exited."""
-        await self.until(lambda: (node, 0) in self.exits)
+        await self.wait_until(lambda: (node, 0) in self.exits)
 
-    async def until(self, condition):
+    async def wait_until(self, condition):
         with trio.fail_after(HANG_TIMEOUT_S):
             while not condition():  # noqa: ASYNC110 - conditions look at other processes too.
                 await trio.sleep(0.001)
@@ -86,7 +105,7 @@ def is_running(pid):
 def run(tmp_path, monkeypatch):
     """Run an async function with a fresh runtime, and check that it leaves no process behind."""
     mark = uuid.uuid4().hex
-    monkeypatch.setenv(MARK, mark)
+    monkeypatch.setenv(MARK_VARIABLE, mark)
 
     async def with_runtime(scenario, supervisor):
         async with Processes(supervisor) as runtime:
@@ -95,7 +114,7 @@ def run(tmp_path, monkeypatch):
     def run_scenario(scenario):
         with Supervisor() as supervisor:
             trio.run(with_runtime, scenario, supervisor)
-        assert [left for left in marked(mark) if not left.startswith(f"{os.getpid()}:")] == []
+        assert [process for process in marked_processes(mark) if not process.startswith(f"{os.getpid()}:")] == []
 
     return run_scenario
 
@@ -103,10 +122,10 @@ def run(tmp_path, monkeypatch):
 def test_input_and_output_keep_their_order(run):
     async def scenario(cluster):
         cluster.start("n1", "cat")
-        expected = [b'{"number":%d}' % number for number in range(5000)]
+        expected = [b'{"number":%d}' % number for number in range(MANY_LINES)]
         for line in expected:
             assert cluster.runtime.deliver("n1", line)
-        await cluster.until(lambda: len(cluster.lines["n1"]) == 5000)
+        await cluster.wait_until(lambda: len(cluster.lines["n1"]) == MANY_LINES)
         assert cluster.lines["n1"] == expected
 
     run(scenario)
@@ -114,15 +133,15 @@ def test_input_and_output_keep_their_order(run):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only /proc tells whether a process waits")
 def test_a_large_cluster_gets_input_only_after_all_nodes_have_started(run):
-    slow = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
+    slow_start = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 
     async def scenario(cluster):
         others = [f"n{number}" for number in range(2, 2 + MANY_NODES)]
-        cluster.start("n1", "sh", "-c", slow)
+        cluster.start("n1", "sh", "-c", slow_start)
         for node in others:
             cluster.start(node, "cat")
             cluster.runtime.deliver(node, b"first")
-        await cluster.until(lambda: all(cluster.lines[node] for node in others))
+        await cluster.wait_until(lambda: all(cluster.lines[node] for node in others))
         assert cluster.log[0] == ("n1", b"started")
 
     run(scenario)
@@ -140,7 +159,7 @@ def test_exit_status_is_reported_after_all_output(run):
 
 
 def test_kill_loses_no_output(run, tmp_path):
-    (tmp_path / "lines").write_bytes(b"0123456789\n" * 5000)  # Less than a pipe holds: written by one call.
+    (tmp_path / "lines").write_bytes(b"0123456789\n" * MANY_LINES)  # Less than a pipe holds: written by one call.
 
     async def scenario(cluster):
         def kill_at_the_first_line(node, line):
@@ -152,7 +171,7 @@ def test_kill_loses_no_output(run, tmp_path):
         cluster.start("n1", sys.executable, "-c", script)
         await cluster.wait_for_exit("n1")
         assert cluster.exits["n1", 0] == -signal.SIGKILL
-        assert len(cluster.lines["n1"]) == 5000
+        assert len(cluster.lines["n1"]) == MANY_LINES
 
     run(scenario)
 
@@ -160,10 +179,10 @@ def test_kill_loses_no_output(run, tmp_path):
 def test_kill_ends_the_process_group(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "sleep 1000 & echo $!; wait")
-        await cluster.until(lambda: cluster.lines["n1"])
+        await cluster.wait_until(lambda: cluster.lines["n1"])
         assert is_running(cluster.lines["n1"][0])
         cluster.runtime.kill("n1")
-        await cluster.until(lambda: ("n1", 0) in cluster.exits and not is_running(cluster.lines["n1"][0]))
+        await cluster.wait_until(lambda: ("n1", 0) in cluster.exits and not is_running(cluster.lines["n1"][0]))
 
     run(scenario)
 
@@ -172,7 +191,7 @@ def test_children_are_killed_when_their_node_exits(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "sleep 1000 & echo $!; exit 0")
         await cluster.wait_for_exit("n1")
-        await cluster.until(lambda: not is_running(cluster.lines["n1"][0]))
+        await cluster.wait_until(lambda: not is_running(cluster.lines["n1"][0]))
 
     run(scenario)
 
@@ -180,7 +199,7 @@ def test_children_are_killed_when_their_node_exits(run):
 def test_a_daemonized_child_neither_delays_the_exit_nor_survives_the_run(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "setsid sleep 1000 & setsid sh -c 'setsid sleep 1000 & wait' & exit 5")
-        await cluster.until(lambda: cluster.exits.get(("n1", 0)) == 5)
+        await cluster.wait_until(lambda: cluster.exits.get(("n1", 0)) == 5)
 
     run(scenario)  # The fixture checks for leftover processes.
 
@@ -196,7 +215,7 @@ def test_a_node_killed_during_startup_can_restart_immediately(run):
         cluster.runtime.on_exit = start_again
         cluster.start("n1", "cat")
         cluster.runtime.kill("n1")
-        await cluster.until(lambda: ("n1", 3) in cluster.exits)
+        await cluster.wait_until(lambda: ("n1", 3) in cluster.exits)
         assert set(cluster.exits.values()) == {-signal.SIGKILL}
 
     run(scenario)
@@ -206,7 +225,7 @@ def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
     async def scenario(cluster):
         cluster.start("n1", "cat")
         cluster.runtime.deliver("n1", b"awake")
-        await cluster.until(lambda: cluster.lines["n1"])
+        await cluster.wait_until(lambda: cluster.lines["n1"])
         cluster.runtime.pause("n1")
         line = b"x" * 100
         accepted = 0
@@ -216,7 +235,7 @@ def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
         assert 10_000 + 500 < accepted < 12_000  # 64 KiB in the pipe, as much half written, then 10,000 lines.
         assert cluster.lines["n1"] == [b"awake"]
         cluster.runtime.resume("n1")
-        await cluster.until(lambda: len(cluster.lines["n1"]) == accepted + 1)
+        await cluster.wait_until(lambda: len(cluster.lines["n1"]) == accepted + 1)
 
     run(scenario)
 
@@ -236,10 +255,8 @@ def test_user_modules_do_not_shadow_the_standard_library(run, tmp_path, monkeypa
     Path("selectors.py").write_text("raise SystemExit('the wrong module')")
 
     async def scenario(cluster):
-        settings = Settings(pattern="raft-election", directory=str(cluster.folder / "n1" / "data"))
-        cluster.runtime.start(Launch("n1", 0, None, settings))
-        cluster.runtime.deliver("n1", INIT)
-        await cluster.until(lambda: any(b"init_ok" in line for line in cluster.lines["n1"]))
+        cluster.start_built_in("n1")
+        await cluster.wait_for_init_ok("n1")
 
     run(scenario)
 
@@ -249,7 +266,7 @@ def test_unread_lines_of_a_killed_node_are_counted(run):
         cluster.start("n1", "sh", "-c", "read line; read line; echo ready; sleep 1000")
         for number in range(3000):
             cluster.runtime.deliver("n1", b"%040d" % number)
-        await cluster.until(lambda: cluster.lines["n1"])
+        await cluster.wait_until(lambda: cluster.lines["n1"])
         await trio.sleep(0.01)  # The pipe fills.
         cluster.runtime.kill("n1")
         await cluster.wait_for_exit("n1")
@@ -284,7 +301,7 @@ def test_a_flooding_node_does_not_starve_another(run):
         cluster.start("n2", "cat")
         for number in range(50):
             cluster.runtime.deliver("n2", b"%d" % number)
-            await cluster.until(lambda number=number: len(cluster.lines["n2"]) > number)
+            await cluster.wait_until(lambda number=number: len(cluster.lines["n2"]) > number)
 
     run(scenario)
 
@@ -307,7 +324,7 @@ def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path
 
     async def scenario(cluster):
         cluster.start("n1", sys.executable, "my_node.py", incarnation=4)
-        await cluster.until(lambda: len(cluster.lines["n1"]) == 2)
+        await cluster.wait_until(lambda: len(cluster.lines["n1"]) == 2)
         assert Path(cluster.lines["n1"][0].decode()) == tmp_path / "n1" / "data"
         assert json.loads(cluster.lines["n1"][1])["incarnation"] == 4
 
@@ -318,10 +335,10 @@ def test_wipe_deletes_the_data_of_one_node_only(run):
     async def scenario(cluster):
         for node in ("n1", "n2"):
             cluster.start(node, "sh", "-c", "mkdir -p deep; echo kept >deep/file")
-        await cluster.until(lambda: len(cluster.exits) == 2)
+        await cluster.wait_until(lambda: len(cluster.exits) == 2)
         for node in ("n1", "n2"):
             cluster.start(node, "sh", "-c", "cat deep/file || echo nothing", incarnation=1, wipe=node == "n1")
-        await cluster.until(lambda: len(cluster.exits) == 4)
+        await cluster.wait_until(lambda: len(cluster.exits) == 4)
         assert (cluster.lines["n1"], cluster.lines["n2"]) == ([b"nothing"], [b"kept"])
 
     run(scenario)
@@ -342,7 +359,7 @@ def test_a_missing_interpreter_exits_127_with_a_message(run, tmp_path):
 
     async def scenario(cluster):
         cluster.start("n1", str(script))
-        await cluster.until(lambda: cluster.exits.get(("n1", 0)) == 127)
+        await cluster.wait_until(lambda: cluster.exits.get(("n1", 0)) == 127)
 
     run(scenario)
     assert "cannot execute" in (tmp_path / "n1" / "stderr.log").read_text()
@@ -350,34 +367,42 @@ def test_a_missing_interpreter_exits_127_with_a_message(run, tmp_path):
 
 def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monkeypatch):
     mark = uuid.uuid4().hex
-    monkeypatch.setenv(MARK, mark)
+    monkeypatch.setenv(MARK_VARIABLE, mark)
 
     async def scenario(supervisor):
         async with Processes(supervisor) as runtime:
             cluster = Cluster(runtime, tmp_path, supervisor)
             cluster.start("n1", "sh", "-c", "sleep 1000 & echo up; wait")
-            await cluster.until(lambda: cluster.lines["n1"])
+            await cluster.wait_until(lambda: cluster.lines["n1"])
             supervisor.process.kill()
             await trio.sleep(HANG_TIMEOUT_S)
 
     with Supervisor() as supervisor, pytest.raises(RunError, match="process that starts the nodes ended"):
         trio.run(scenario, supervisor)
-    assert left_after(mark) == []
+    assert wait_for_leftovers(mark) == []
 
 
 def test_timers_fire_in_order_and_never_early(run):
     async def scenario(cluster):
-        ran = []
         runtime = cluster.runtime
         start_ns = runtime.now_ns()
-        for name, milliseconds in (("c", 6), ("a", 2), ("d", 6), ("b", 4)):
-            due_ns = start_ns + milliseconds * MS
-            runtime.call_at(due_ns, lambda name=name, due_ns=due_ns: ran.append((name, runtime.now_ns() >= due_ns)))
-        runtime.call_at(start_ns + 3 * MS, lambda: ran.append(("cancelled", False))).cancel()
-        await runtime.sleep_until(start_ns + 7 * MS)
-        assert runtime.now_ns() >= start_ns + 7 * MS
-        await cluster.until(lambda: len(ran) == 4)
-        assert ran == [("a", True), ("b", True), ("c", True), ("d", True)]
+        fired = []
+
+        def schedule(name, after_ms):
+            due_ns = start_ns + after_ms * NS_PER_MS
+            return runtime.call_at(due_ns, lambda: fired.append(name if runtime.now_ns() >= due_ns else "too early"))
+
+        schedule("c", after_ms=6)
+        schedule("a", after_ms=2)
+        schedule("d", after_ms=6)
+        schedule("b", after_ms=4)
+        schedule("cancelled", after_ms=3).cancel()
+        end_ns = start_ns + 7 * NS_PER_MS
+        await runtime.sleep_until(end_ns)
+
+        assert runtime.now_ns() >= end_ns
+        await cluster.wait_until(lambda: len(fired) == 4)
+        assert fired == ["a", "b", "c", "d"]
 
     run(scenario)
 
@@ -394,14 +419,10 @@ def test_exceptions_propagate_unwrapped(run):
 def test_a_built_in_node_answers_init_after_each_restart(run):
     async def scenario(cluster):
         for incarnation in range(3):
-            settings = Settings(
-                pattern="raft-election", directory=str(cluster.folder / "n1" / "data"), incarnation=incarnation
-            )
-            cluster.runtime.start(Launch("n1", incarnation, None, settings))
-            cluster.runtime.deliver("n1", INIT)
-            await cluster.until(lambda: any(b"init_ok" in line for line in cluster.lines["n1"]))
+            cluster.start_built_in("n1", incarnation)
+            await cluster.wait_for_init_ok("n1")
             cluster.runtime.kill("n1")
-            await cluster.until(lambda i=incarnation: cluster.exits.get(("n1", i)) == -signal.SIGKILL)
+            await cluster.wait_until(lambda i=incarnation: cluster.exits.get(("n1", i)) == -signal.SIGKILL)
             cluster.lines.clear()
 
     run(scenario)
@@ -411,14 +432,17 @@ def test_forked_nodes_share_no_descriptors(run):
     """An inherited descriptor would keep a pipe open, so its reader would never see EOF."""
 
     async def scenario(cluster):
-        settings = Settings(pattern="raft-election", directory=str(cluster.folder / "n" / "data"))
         for node in ("n1", "n2", "n3"):
-            cluster.runtime.start(Launch(node, 0, None, settings))
-            cluster.runtime.deliver(node, INIT)
-        await cluster.until(lambda: len(cluster.lines) == 3)  # A node closes inherited descriptors before it answers.
-        held = [open_pipes_and_sockets(pid) for pid in (cluster.supervisor_pid, *children_of(cluster.supervisor_pid))]
-        for one, other in itertools.combinations(held, 2):
+            cluster.start_built_in(node)
+        await cluster.wait_until(
+            lambda: len(cluster.lines) == 3
+        )  # A node closes inherited descriptors before it answers.
+
+        supervisor_pipes = open_pipes_and_sockets(cluster.supervisor_pid)
+        node_pipes = [open_pipes_and_sockets(pid) for pid in children_of(cluster.supervisor_pid)]
+        for one, other in itertools.combinations([supervisor_pipes, *node_pipes], 2):
             assert not one.keys() & other.keys()
-        assert all(len(modes) == 1 for node in held[1:] for modes in node.values())  # Only one end of each pipe.
+        for pipes in node_pipes:
+            assert all(len(modes) == 1 for modes in pipes.values()), "a node has only one end of each pipe"
 
     run(scenario)

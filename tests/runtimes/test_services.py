@@ -9,14 +9,14 @@ from random import Random
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.runner.maelstrom_services import KEPT_STATES, services
+from chaosctl.runner.maelstrom_services import KEPT_STATES, create_services
 
 
 @pytest.fixture
 def call():
     """Return a function that sends a request, and returns the reply's error code, value, timestamp or type."""
     random = Random(7)
-    by_name = services(lambda: random)
+    by_name = create_services(lambda: random)
 
     def request(service, kind, src="n1", **fields):
         body = {name.rstrip("_"): value for name, value in fields.items()}  # `from` is a keyword.

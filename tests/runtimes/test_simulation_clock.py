@@ -9,11 +9,13 @@ import gc
 import pytest
 import trio
 
+from chaosctl.runtimes import virtual_clock
 from chaosctl.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runtimes.virtual_clock import LimitReached
+from chaosctl.units import NS_PER_S, to_ns
+from tests.runtimes.simulated import ANY_SEED, MS
 
-MS = 1_000_000
-YEAR_NS = 365 * 86_400 * 10**9
+YEAR_NS = 365 * 86_400 * NS_PER_S
 
 
 def test_events_fire_by_time_and_then_in_scheduling_order() -> None:
@@ -24,7 +26,7 @@ def test_events_fire_by_time_and_then_in_scheduling_order() -> None:
         await simulation.sleep_until(5 * MS)
         return fired
 
-    assert run_simulated(1, main) == ["first", "second", "third", "middle", "late"]
+    assert run_simulated(ANY_SEED, main) == ["first", "second", "third", "middle", "late"]
 
 
 def test_simultaneous_events_fire_by_rank() -> None:
@@ -35,7 +37,7 @@ def test_simultaneous_events_fire_by_rank() -> None:
         await simulation.sleep_until(2 * MS)
         return fired
 
-    assert run_simulated(1, main) == [-1, 0, 0, 1]
+    assert run_simulated(ANY_SEED, main) == [-1, 0, 0, 1]
 
 
 def test_a_cancelled_event_does_not_fire() -> None:
@@ -45,7 +47,7 @@ def test_a_cancelled_event_does_not_fire() -> None:
         await simulation.sleep_until(2 * MS)
         return fired
 
-    assert run_simulated(1, main) == []
+    assert run_simulated(ANY_SEED, main) == []
 
 
 def test_an_event_in_the_past_fires_now() -> None:
@@ -56,7 +58,7 @@ def test_an_event_in_the_past_fires_now() -> None:
         await simulation.sleep_until(6 * MS)
         return times
 
-    assert run_simulated(1, main) == [5 * MS]
+    assert run_simulated(ANY_SEED, main) == [5 * MS]
 
 
 def test_a_woken_task_runs_before_the_next_simultaneous_event() -> None:
@@ -75,7 +77,7 @@ def test_a_woken_task_runs_before_the_next_simultaneous_event() -> None:
         await simulation.sleep_until(2 * MS)
         return fired
 
-    assert run_simulated(1, main) == ["task", "next event"]
+    assert run_simulated(ANY_SEED, main) == ["task", "next event"]
 
 
 def test_time_keeps_nanosecond_precision_after_a_year() -> None:
@@ -83,7 +85,7 @@ def test_time_keeps_nanosecond_precision_after_a_year() -> None:
         await simulation.sleep_until(YEAR_NS + 1)
         return simulation.now_ns()
 
-    assert run_simulated(1, main) == YEAR_NS + 1
+    assert run_simulated(ANY_SEED, main) == YEAR_NS + 1
 
 
 @pytest.mark.parametrize("seconds", [0.001, 0.3, 1.001, 0.1 + 0.2, 12345.678901234])
@@ -91,16 +93,16 @@ def test_trio_deadlines_pass_in_virtual_time_between_events(seconds: float) -> N
     async def main(simulation: Simulation) -> tuple[int, list[int]]:
         times: list[int] = []
         for offset in (-MS, MS):
-            time_ns = round(seconds * 1e9) + offset
+            time_ns = to_ns(seconds) + offset
             simulation.call_at(time_ns, lambda: times.append(simulation.now_ns()))
         with trio.move_on_after(seconds) as scope:
             await trio.sleep_forever()
         assert scope.cancelled_caught
         return simulation.now_ns(), times
 
-    cancelled_ns, times = run_simulated(1, main)
-    assert abs(cancelled_ns - round(seconds * 1e9)) <= 1
-    assert len(times) == 1
+    cancelled_ns, times = run_simulated(ANY_SEED, main)
+    assert abs(cancelled_ns - to_ns(seconds)) <= 1
+    assert len(times) == 1, "only the event before the deadline has fired"
 
 
 def test_the_seed_breaks_ties_between_events_and_deadlines() -> None:
@@ -117,18 +119,18 @@ def test_the_seed_breaks_ties_between_events_and_deadlines() -> None:
 
 
 def test_a_deadlock_is_detected() -> None:
-    cleaned: list[int] = []
+    cleanup_times: list[int] = []
 
     async def main(simulation: Simulation) -> None:
         try:
             await simulation.sleep_until(3 * MS)
             await trio.sleep_forever()
         finally:
-            cleaned.append(simulation.now_ns())
+            cleanup_times.append(simulation.now_ns())
 
     with pytest.raises(LimitReached, match=r"deadlock at 0\.003000 s"):
-        run_simulated(1, main)
-    assert cleaned == [3 * MS], "the main task is cancelled, so that it can save the recording"
+        run_simulated(ANY_SEED, main)
+    assert cleanup_times == [3 * MS], "the main task is cancelled, so that it can save the recording"
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # From the abandoned task.
@@ -138,14 +140,14 @@ def test_a_deadlock_in_a_shielded_task_is_detected() -> None:
             await trio.sleep_forever()
 
     with pytest.raises(LimitReached, match="deadlock"):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
     gc.collect()
 
 
-def test_an_event_that_reschedules_itself_hits_the_step_limit() -> None:
-    async def main(simulation: Simulation) -> None:
-        simulation._clock.max_steps = 1_000
+def test_an_event_that_reschedules_itself_hits_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 1_000)
 
+    async def main(simulation: Simulation) -> None:
         def reschedule() -> None:
             simulation.call_at(simulation.now_ns(), reschedule)
 
@@ -153,21 +155,22 @@ def test_an_event_that_reschedules_itself_hits_the_step_limit() -> None:
         await simulation.sleep_until(MS)
 
     with pytest.raises(LimitReached, match=r"1,000 steps at 0\.000000 s.*never waits"):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
-def test_a_task_that_only_yields_hits_the_step_limit() -> None:
-    async def main(simulation: Simulation) -> None:
-        simulation._clock.max_steps = 1_000
+def test_a_task_that_only_yields_hits_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 1_000)
+
+    async def main(_: Simulation) -> None:
         while True:
             await trio.lowlevel.checkpoint()
 
     with pytest.raises(LimitReached, match="never waits"):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
 def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_PENDING_EVENTS", 1_000)
+    monkeypatch.setattr(virtual_clock, "MAX_PENDING_EVENTS", 1_000)
 
     async def main(simulation: Simulation) -> None:
         def double() -> None:
@@ -178,7 +181,7 @@ def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.Mon
         await simulation.sleep_until(1_000 * MS)
 
     with pytest.raises(LimitReached, match="each message causes more messages"):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
 def test_an_exception_in_an_event_propagates_unwrapped() -> None:
@@ -187,7 +190,7 @@ def test_an_exception_in_an_event_propagates_unwrapped() -> None:
         await simulation.sleep_until(2 * MS)
 
     with pytest.raises(ZeroDivisionError):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
 def test_an_exception_in_main_propagates_unwrapped() -> None:
@@ -196,7 +199,7 @@ def test_an_exception_in_main_propagates_unwrapped() -> None:
             raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
 def test_pending_events_are_dropped_when_main_returns() -> None:
@@ -205,12 +208,13 @@ def test_pending_events_are_dropped_when_main_returns() -> None:
     async def main(simulation: Simulation) -> None:
         simulation.call_at(MS, lambda: fired.append("after the end"))
 
-    run_simulated(1, main)
+    run_simulated(ANY_SEED, main)
     assert fired == []
 
 
 def test_the_event_rate_limit_is_deterministic(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_BURST_EVENTS", 100)
+    """Two events per millisecond, where one is allowed, use up the burst of 100 after 100 ms."""
+    monkeypatch.setattr(virtual_clock, "MAX_BURST_EVENTS", 100)
 
     async def main(simulation: Simulation) -> None:
         def reschedule() -> None:
@@ -220,4 +224,4 @@ def test_the_event_rate_limit_is_deterministic(monkeypatch: pytest.MonkeyPatch) 
         await simulation.sleep_until(10_000 * MS)
 
     with pytest.raises(LimitReached, match=r"200 events by 0\.099500 s, more than 1,000 per second"):
-        run_simulated(1, main, events_per_s=1_000)
+        run_simulated(ANY_SEED, main, events_per_s=1_000)

@@ -15,16 +15,17 @@ import pytest
 from chaosctl.runtimes.memory_disk import MemoryDisk
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
-from tests.runtimes.simulated import MS, Output, launch, program_of, simulate
+from tests.runtimes.simulated import ANY_SEED, MS, Output, launch, program_of, simulate
 
 SYNC_S = 0.006
+"""Six milliseconds, so a sync that starts at time 0 reports "synced at 6"."""
 
 
 def disk_after(*syncs: dict[str, bytes | None]) -> MemoryDisk:
-    disk = MemoryDisk(partial(Random, 1))
+    disk = MemoryDisk(partial(Random, ANY_SEED))
     for writes in syncs:
-        disk.begin(writes)
-        disk.finish()
+        disk.begin_sync(writes)
+        disk.finish_sync()
     return disk
 
 
@@ -33,11 +34,11 @@ def test_synced_writes_are_loaded_in_key_order() -> None:
     assert list(disk.load(0).items()) == [("a", b"3"), ("c", b"2")]
 
 
-@pytest.mark.parametrize(("lost", "left"), [(1, {"a": b"2", "b": b"1"}), (2, {"a": b"1"}), (9, {})])
-def test_lost_syncs_are_undone_atomically_and_permanently(lost: int, left: dict[str, bytes]) -> None:
+@pytest.mark.parametrize(("lost", "remaining"), [(1, {"a": b"2", "b": b"1"}), (2, {"a": b"1"}), (9, {})])
+def test_lost_syncs_are_undone_atomically_and_permanently(lost: int, remaining: dict[str, bytes]) -> None:
     disk = disk_after({"a": b"1"}, {"a": b"2", "b": b"1"}, {"a": None, "b": b"2"})
-    assert disk.load(lost) == left
-    assert disk.load(0) == left
+    assert disk.load(lost) == remaining
+    assert disk.load(0) == remaining
 
 
 def test_wipe_clears_the_undo_log() -> None:
@@ -46,13 +47,13 @@ def test_wipe_clears_the_undo_log() -> None:
     assert disk.load(1) == {}
 
 
-def commit_and_crash(seconds: float, crash_ms: int, seed: int = 1) -> tuple[Output, dict[str, bytes]]:
-    """Start a commit that takes `seconds`, and restart the node at `crash_ms`. Return its output and recovered data."""
-    found: dict[str, bytes] = {}
+def commit_and_crash(crash_ms: int, seed: int = ANY_SEED) -> tuple[Output, dict[str, bytes]]:
+    """Start a commit at each start of the node, and restart it at `crash_ms`. Return its output and recovered data."""
+    recovered: dict[str, bytes] = {}
 
     async def write(host: SimulatedHost) -> None:
-        found.update(host.disk.load(0))
-        await host.disk.commit({"a": b"1", "b": b"2"}, seconds)
+        recovered.update(host.disk.load(0))
+        await host.disk.commit({"a": b"1", "b": b"2"}, SYNC_S)
         host.transmit(b"synced at %d" % (host.now_ns() // MS))
 
     async def scenario(simulation: Simulation) -> None:
@@ -62,19 +63,24 @@ def commit_and_crash(seconds: float, crash_ms: int, seed: int = 1) -> tuple[Outp
         simulation.start(launch(incarnation=1))
         await simulation.sleep_until(100 * MS)
 
-    return simulate(scenario, program_of(write), seed), found
+    return simulate(scenario, program_of(write), seed), recovered
 
 
 def test_a_sync_takes_the_configured_time() -> None:
-    output, found = commit_and_crash(SYNC_S, crash_ms=50)
-    assert output.texts() == ["synced at 6", "synced at 56"]
-    assert found == {"a": b"1", "b": b"2"}
+    output, recovered = commit_and_crash(crash_ms=50)
+
+    assert output.lines == ["synced at 6", "synced at 56"]
+    assert recovered == {"a": b"1", "b": b"2"}
 
 
 def test_crash_during_a_sync_keeps_all_or_nothing_and_sends_no_answer() -> None:
-    outcomes = {seed: commit_and_crash(SYNC_S, crash_ms=3, seed=seed) for seed in range(12)}
-    assert all(output.texts() == ["synced at 9"] for output, _ in outcomes.values())
-    assert {len(found) for _, found in outcomes.values()} == {0, 2}
+    recovered_key_counts = set()
+    for seed in range(12):  # The seed decides between all and nothing.
+        output, recovered = commit_and_crash(crash_ms=3, seed=seed)
+        assert output.lines == ["synced at 9"], "only the restarted node finishes its sync"
+        recovered_key_counts.add(len(recovered))
+
+    assert recovered_key_counts == {0, 2}
 
 
 def test_a_sync_completes_while_its_node_is_paused() -> None:
@@ -92,7 +98,7 @@ def test_a_sync_completes_while_its_node_is_paused() -> None:
         simulation.start(launch(incarnation=1))
         await simulation.sleep_until(30 * MS)
 
-    assert simulate(scenario, program_of(write)).texts() == ["there at 20"]
+    assert simulate(scenario, program_of(write)).lines == ["there at 20"]
 
 
 def test_a_wiped_node_restarts_with_an_empty_disk() -> None:
@@ -106,4 +112,4 @@ def test_a_wiped_node_restarts_with_an_empty_disk() -> None:
             await simulation.sleep_until(simulation.now_ns() + MS)
             simulation.kill("n1")
 
-    assert simulate(scenario, program_of(write)).texts() == ["found 0", "found 1", "found 0"]
+    assert simulate(scenario, program_of(write)).lines == ["found 0", "found 1", "found 0"]

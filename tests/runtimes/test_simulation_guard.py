@@ -1,6 +1,4 @@
-"""The guard that keeps simulated nodes from using the real machine.
-
-Its watchdog looks every WATCH_S for a node that has computed for BUSY_S without waiting.
+"""The guard keeps simulated nodes from using the real machine, and the watchdog stops those that never wait.
 
 `simulate(scenario, program)` comes from simulated.py: the scenario acts as the runner, and each node runs the
 program. `launch()` describes a start of n1.
@@ -21,15 +19,15 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaosctl.runtimes import guard
+from chaosctl.runtimes import guard, watchdog
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
 from chaosctl.runtimes.virtual_clock import LimitReached
 from tests.conftest import HANG_TIMEOUT_S
-from tests.runtimes.simulated import MS, Output, launch, program_of, simulate
+from tests.runtimes.simulated import MS, Exit, Output, launch, program_of, simulate
 
 # Lambdas delay each lookup until the guard has patched the name.
-FORBIDDEN: dict[str, Callable[[], object]] = {
+FORBIDDEN_CALLS: dict[str, Callable[[], object]] = {
     "time.time": lambda: time.time(),  # noqa: PLW0108
     "time.monotonic": lambda: time.monotonic(),  # noqa: PLW0108
     "time.sleep": lambda: time.sleep(0),
@@ -48,13 +46,13 @@ async def start_one_node(simulation: Simulation) -> None:
     await simulation.sleep_until(10 * MS)
 
 
-@pytest.mark.parametrize("name", FORBIDDEN)
+@pytest.mark.parametrize("name", FORBIDDEN_CALLS)
 def test_a_forbidden_call_names_its_location_and_a_replacement(name: str) -> None:
     refusals: list[str] = []
 
     async def call_forbidden(_: SimulatedHost) -> None:
         with pytest.raises(guard.NotInSimulationError) as refusal:
-            FORBIDDEN[name]()
+            FORBIDDEN_CALLS[name]()
         refusals.append(str(refusal.value))
 
     simulate(start_one_node, program_of(call_forbidden))
@@ -72,7 +70,7 @@ def test_child_tasks_are_guarded() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(later)
 
-    assert simulate(start_one_node, program_of(call_forbidden)).exits == [("n1", 0, 1)]
+    assert simulate(start_one_node, program_of(call_forbidden)).exits == [Exit("n1", incarnation=0, status=1)]
 
 
 def test_the_runner_may_use_the_clock_and_files(tmp_path: Path) -> None:
@@ -99,13 +97,13 @@ def test_workloads_are_guarded() -> None:
 
 def test_patches_are_removed_after_the_run() -> None:
     simulate(start_one_node)
-    for owner, patches in guard._GUARDED:
+    for owner, patches in guard._REPLACEMENTS:
         for name, patch in patches.items():
             assert getattr(owner, name) is not patch, name
 
 
 def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "BUSY_S", 0.05)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
 
     async def spin(_: SimulatedHost) -> None:
         while True:
@@ -117,8 +115,8 @@ def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "BUSY_S", 0.03)
-    monkeypatch.setattr(guard, "WATCH_S", 0.005)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.03)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.005)
 
     async def work(host: SimulatedHost) -> None:
         for _ in range(40):
@@ -126,15 +124,15 @@ def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyP
             await host.sleep(0.0001)
         host.transmit(b"done")
 
-    assert simulate(start_one_node, program_of(work)).texts() == ["done"]
+    assert simulate(start_one_node, program_of(work)).lines == ["done"]
 
 
 def test_the_watchdog_ignores_the_runner(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "BUSY_S", 0.02)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.02)
 
     async def scenario(_simulation: Simulation) -> None:
-        began = time.process_time()
-        while time.process_time() - began < 5 * guard.BUSY_S:
+        start_s = time.process_time()
+        while time.process_time() - start_s < 5 * watchdog.MAX_BUSY_S:
             sum(range(100))
 
     simulate(scenario)
@@ -149,8 +147,9 @@ def test_a_simulation_runs_outside_the_main_thread() -> None:
 
 
 def test_patches_are_removed_after_overlapping_simulations() -> None:
-    real = time.monotonic
-    both_run, first_ended = threading.Barrier(2), threading.Event()
+    real_monotonic = time.monotonic
+    both_run = threading.Barrier(2)
+    first_ended = threading.Event()
 
     async def end_first(_simulation: Simulation) -> None:
         both_run.wait()
@@ -159,13 +158,13 @@ def test_patches_are_removed_after_overlapping_simulations() -> None:
         both_run.wait()
         first_ended.wait()
 
-    first = threading.Thread(target=lambda: (simulate(end_first), first_ended.set()))
-    last = threading.Thread(target=simulate, args=(end_last,))
-    for thread in (first, last):
-        thread.start()
-    for thread in (first, last):
-        thread.join()
-    assert time.monotonic is real
+    last_simulation = threading.Thread(target=simulate, args=(end_last,))
+    last_simulation.start()
+    simulate(end_first)
+    first_ended.set()
+    last_simulation.join()
+
+    assert time.monotonic is real_monotonic
 
 
 def test_ctrl_c_interrupts_an_endless_simulation() -> None:
@@ -184,7 +183,7 @@ try:
 except KeyboardInterrupt:
     print("interrupted")
 """
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False
     )
-    assert done.stdout.split("\n")[:2] == ["cleaned up", "interrupted"], done.stderr
+    assert result.stdout.split("\n")[:2] == ["cleaned up", "interrupted"], result.stderr

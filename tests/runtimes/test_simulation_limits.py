@@ -23,18 +23,19 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
 from chaosctl.patterns.paxos import Acceptor, Prepare
-from chaosctl.runner.plan import make_plan
+from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.runtimes import guard, virtual_clock
+from chaosctl.runtimes import virtual_clock, watchdog
 from chaosctl.runtimes.guard import NotInSimulationError
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runtimes.virtual_clock import LimitReached
-from tests.runtimes.simulated import MS, launch
+from tests.runtimes.simulated import ANY_SEED, MS, launch
 
 EXPERIMENT = Path(__file__).parents[2] / "experiments" / "paxos" / "no-fault.toml"
 INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1"]}}'
+GO = b'{"src":"c1","dest":"n1","body":{"type":"go"}}'
 
 
 class Go(Message):
@@ -63,21 +64,29 @@ class SendsInFinally(Role):
 def run_role(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[bytes]:
     """Start one node with this role, trigger it, and return its output."""
     lines: list[bytes] = []
-    pattern = Pattern("test", "For tests.", {"player": role}, (), ())
+    pattern = make_pattern(role)
 
     async def main(simulation: Simulation) -> None:
         simulation.on_line = lambda _node, line: lines.append(line)
         simulation.start(launch())
         simulation.deliver("n1", INIT)
         await simulation.sleep_until(MS)
-        simulation.deliver("n1", b'{"src":"c1","dest":"n1","body":{"type":"go"}}')
+        simulation.deliver("n1", GO)
         if kill_ms is not None:
             await simulation.sleep_until(kill_ms * MS)
             simulation.kill("n1")
         await simulation.sleep_until(until_ms * MS)
 
-    run_simulated(1, main, lambda start, host: Node(host, pattern, start.settings))
+    run_simulated(ANY_SEED, main, lambda start, host: Node(host, pattern, start.settings))
     return lines
+
+
+def make_pattern(role: type[Role]) -> Pattern:
+    return Pattern(name="test", summary="For tests.", roles={"player": role}, workloads=(), checks=())
+
+
+def make_paxos_plan() -> Plan:
+    return make_plan(load_file(EXPERIMENT, catalogue()), ANY_SEED, load_pattern("paxos"), load_workload)
 
 
 def test_endless_zero_sleeps_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -92,23 +101,22 @@ def test_a_killed_role_cannot_send_from_finally() -> None:
 
 def test_hitting_a_limit_makes_the_verdict_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 10)
-    experiment = load_file(EXPERIMENT, catalogue())
-    plan = make_plan(experiment, 1, load_pattern("paxos"), load_workload)
-    finished = run_in_simulation(plan, None)
-    assert (finished.verdict.verdict, finished.exit_code) == ("unknown", ExitCode.UNKNOWN)
-    assert "10 steps at 0.000000 s" in finished.verdict.why
+    result = run_in_simulation(make_paxos_plan(), results=None)
+
+    assert (result.verdict.verdict, result.exit_code) == ("unknown", ExitCode.UNKNOWN)
+    assert "10 steps at 0.000000 s" in result.verdict.why
 
 
 def test_an_external_program_cannot_be_simulated() -> None:
     async def main(simulation: Simulation) -> None:
-        simulation.start(Launch("n1", 0, ("node", "my_node.js"), Settings()))
+        simulation.start(Launch("n1", incarnation=0, command=("node", "my_node.js"), settings=Settings()))
 
     with pytest.raises(RunError, match="n1: only built-in patterns can be simulated"):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
 def test_ctrl_c_runs_cleanup_and_restores_the_signal_handler() -> None:
-    before = signal.getsignal(signal.SIGINT)
+    previous_handler = signal.getsignal(signal.SIGINT)
     cleanup_times: list[int] = []
 
     async def main(simulation: Simulation) -> None:
@@ -120,10 +128,10 @@ def test_ctrl_c_runs_cleanup_and_restores_the_signal_handler() -> None:
             cleanup_times.append(simulation.now_ns())
 
     with pytest.raises(KeyboardInterrupt):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
     assert cleanup_times
     assert cleanup_times <= [2 * MS], "the run must stop promptly"
-    assert signal.getsignal(signal.SIGINT) is before
+    assert signal.getsignal(signal.SIGINT) is previous_handler
 
 
 class ReadsRealClock(Role):
@@ -149,18 +157,32 @@ class BusyLoop(Role):
 
 
 def test_the_watchdog_stops_a_busy_handler(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "BUSY_S", 0.05)
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
     with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
         run_role(BusyLoop, until_ms=2)
+
+
+def test_no_search_tolerates_a_run_that_the_simulation_had_to_stop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A livelock after one fault in a hundred must not count as one of the few unknown runs that a search forgives."""
+    monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
+
+    async def never_waits(_: Acceptor, _prepare: Prepare) -> None:
+        await BusyLoop.on_go(BusyLoop, Go())
+
+    monkeypatch.setattr(Acceptor, "on_prepare", never_waits)
+    verdict = run_in_simulation(make_paxos_plan(), None).verdict
+    assert verdict.verdict == "unknown"
+    assert verdict.is_suspected
+    assert "never waited" in verdict.why
 
 
 class InterruptedOnce(Role):
     """Computes forever, and receives Ctrl-C meanwhile."""
 
-    presses = 1
+    ctrl_c_presses = 1
 
     async def on_go(self, _go: Go) -> None:
-        for _ in range(self.presses):
+        for _ in range(self.ctrl_c_presses):
             os.kill(os.getpid(), signal.SIGINT)
         while True:
             pass
@@ -169,30 +191,30 @@ class InterruptedOnce(Role):
 class InterruptedTwice(InterruptedOnce):
     """Computes forever, and receives Ctrl-C twice."""
 
-    presses = 2
+    ctrl_c_presses = 2
 
 
 @pytest.mark.parametrize("role", [InterruptedOnce, InterruptedTwice])
 def test_ctrl_c_interrupts_a_busy_handler(role: type[Role], monkeypatch: pytest.MonkeyPatch) -> None:
     """The first Ctrl-C takes effect at the next watchdog tick, and the second immediately."""
-    monkeypatch.setattr(guard, "WATCH_S", 0.01)
-    before = signal.getsignal(signal.SIGINT)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.01)
+    previous_handler = signal.getsignal(signal.SIGINT)
     with pytest.raises(KeyboardInterrupt):
         run_role(role, until_ms=2)
-    assert signal.getsignal(signal.SIGINT) is before
+    assert signal.getsignal(signal.SIGINT) is previous_handler
 
 
 def test_ctrl_c_in_a_busy_handler_keeps_the_recording(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(guard, "WATCH_S", 0.01)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.01)
 
     async def never_waits(_: Acceptor, _prepare: Prepare) -> None:
         await InterruptedOnce.on_go(InterruptedOnce, Go())
 
     monkeypatch.setattr(Acceptor, "on_prepare", never_waits)
-    plan = make_plan(load_file(EXPERIMENT, catalogue()), 1, load_pattern("paxos"), load_workload)
-    finished = run_in_simulation(plan, tmp_path)
-    assert finished.exit_code is ExitCode.INTERRUPTED
-    assert finished.recording.operations
+    result = run_in_simulation(make_paxos_plan(), tmp_path)
+
+    assert result.exit_code is ExitCode.INTERRUPTED
+    assert result.recording.operations
 
 
 def test_shutdown_writes_no_traceback() -> None:
@@ -205,9 +227,9 @@ def test_shutdown_writes_no_traceback() -> None:
 
     def start(node_launch: Launch, host: SimulatedHost) -> Node:
         hosts.append(host)
-        return Node(host, Pattern("test", "For tests.", {"player": SendsInFinally}, (), ()), node_launch.settings)
+        return Node(host, make_pattern(SendsInFinally), node_launch.settings)
 
-    run_simulated(1, main, start)
+    run_simulated(ANY_SEED, main, start)
     assert hosts[0]._machine.stderr == []
 
 
@@ -230,5 +252,5 @@ def test_a_task_that_ignores_cancellation_does_not_hang_shutdown(monkeypatch: py
         await simulation.sleep_until(MS)
 
     with pytest.raises(LimitReached, match="never waits"):
-        run_simulated(1, main, lambda _, host: IgnoresCancellation(host))
+        run_simulated(ANY_SEED, main, lambda _, host: IgnoresCancellation(host))
     gc.collect()

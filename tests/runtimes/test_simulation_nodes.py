@@ -3,8 +3,7 @@
 `simulate(scenario, program)` comes from simulated.py: the scenario acts as the runner, and each node runs the
 program. `launch()` describes a start of n1.
 
-The default program echoes each line with the time: "one at 7" means that it read "one" at 7 ms. An exit is
-(node, incarnation, status).
+The default program echoes each line with the time: "one at 7" means that it read "one" at 7 ms.
 """
 
 import asyncio
@@ -15,7 +14,10 @@ import trio
 from chaosctl.runtimes.runtime import MAX_INBOX_LINES
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
-from tests.runtimes.simulated import MS, launch, program_of, simulate
+from tests.runtimes.simulated import MS, Exit, launch, program_of, simulate
+
+FAILED_EXIT = Exit("n1", incarnation=0, status=1)
+KILLED_EXIT = Exit("n1", incarnation=0, status=-signal.SIGKILL)
 
 
 def test_node_reads_its_lines_in_the_order_of_delivery() -> None:
@@ -25,7 +27,7 @@ def test_node_reads_its_lines_in_the_order_of_delivery() -> None:
             simulation.deliver("n1", line)
         await simulation.sleep_until(MS)
 
-    assert simulate(scenario).texts() == ["one at 0", "two at 0", "three at 0"]
+    assert simulate(scenario).lines == ["one at 0", "two at 0", "three at 0"]
 
 
 def test_on_line_is_not_called_from_inside_transmit() -> None:
@@ -83,7 +85,8 @@ def test_finally_blocks_of_a_killed_node_have_no_effect() -> None:
         assert simulation._machine("n1").disk.load(0) == {}
 
     output = simulate(scenario, program_of(clean_up))
-    assert (output.lines, output.exits) == ([], [("n1", 0, -signal.SIGKILL)])
+    assert output.lines == []
+    assert output.exits == [KILLED_EXIT]
     assert reached == ["after sending"], "a killed node must stop at its first await"
 
 
@@ -97,7 +100,7 @@ def test_repeated_kills_report_one_exit() -> None:
         simulation.kill("n1")
         await simulation.sleep_until(3 * MS)
 
-    assert simulate(scenario).exits == [("n1", 4, -signal.SIGKILL)]
+    assert simulate(scenario).exits == [Exit("n1", incarnation=4, status=-signal.SIGKILL)]
 
 
 def test_an_exception_exits_1_with_a_traceback() -> None:
@@ -112,7 +115,7 @@ def test_an_exception_exits_1_with_a_traceback() -> None:
         await simulation.sleep_until(2 * MS)
         errors.append(simulation.stderr("n1"))
 
-    assert simulate(scenario, program_of(fail)).exits == [("n1", 0, 1)]
+    assert simulate(scenario, program_of(fail)).exits == [FAILED_EXIT]
     assert "ZeroDivisionError: a bug of the pattern" in errors[0]
     assert "in fail" in errors[0]
 
@@ -128,7 +131,7 @@ def test_awaiting_asyncio_exits_1_with_an_explanation() -> None:
         await simulation.sleep_until(2 * MS)
         errors.append(simulation.stderr("n1"))
 
-    assert simulate(scenario, program_of(wait)).exits == [("n1", 0, 1)]
+    assert simulate(scenario, program_of(wait)).exits == [FAILED_EXIT]
     assert "Are you trying to use a library written for some other framework like asyncio?" in errors[0]
 
 
@@ -141,7 +144,7 @@ def test_an_exception_in_the_constructor_exits_1() -> None:
         simulation.deliver("n1", b"init")
         await simulation.sleep_until(2 * MS)
 
-    assert simulate(scenario, refuse).exits == [("n1", 0, 1)]
+    assert simulate(scenario, refuse).exits == [FAILED_EXIT]
 
 
 def test_a_pause_delays_input_and_keeps_its_order() -> None:
@@ -156,7 +159,7 @@ def test_a_pause_delays_input_and_keeps_its_order() -> None:
         simulation.deliver("n1", b"three")
         await simulation.sleep_until(8 * MS)
 
-    assert simulate(scenario).texts() == ["one at 7", "two at 7", "three at 7"]
+    assert simulate(scenario).lines == ["one at 7", "two at 7", "three at 7"]
 
 
 def test_a_pause_delays_sleeps_and_timeouts() -> None:
@@ -176,7 +179,7 @@ def test_a_pause_delays_sleeps_and_timeouts() -> None:
             simulation.resume("n1")
         await simulation.sleep_until(50 * MS)
 
-    assert simulate(scenario, program_of(wait)).texts() == ["timed out 1 at 9", "slept at 30"]
+    assert simulate(scenario, program_of(wait)).lines == ["timed out 1 at 9", "slept at 30"]
 
 
 def test_a_timeout_does_not_fire_after_its_block() -> None:
@@ -190,7 +193,7 @@ def test_a_timeout_does_not_fire_after_its_block() -> None:
         simulation.start(launch())
         await simulation.sleep_until(50 * MS)
 
-    assert simulate(scenario, program_of(wait)).texts() == ["slept at 13, cancelled 0"]
+    assert simulate(scenario, program_of(wait)).lines == ["slept at 13, cancelled 0"]
 
 
 def test_a_full_inbox_rejects_lines() -> None:
@@ -203,10 +206,10 @@ def test_a_full_inbox_rejects_lines() -> None:
         accepted.extend(simulation.deliver("n1", b"x") for _ in range(MAX_INBOX_LINES + 2))
         simulation.kill("n1")
         await simulation.sleep_until(2 * MS)
-        assert simulation.inbox_left("n1") == MAX_INBOX_LINES
+        assert simulation.unread_line_count("n1") == MAX_INBOX_LINES
 
     assert simulate(scenario).lines == []
-    assert (accepted.count(True), accepted[-2:]) == (10_000, [False, False])
+    assert accepted == [True] * 10_000 + [False, False]
 
 
 def test_resume_does_not_restart_a_killed_node() -> None:
@@ -220,7 +223,8 @@ def test_resume_does_not_restart_a_killed_node() -> None:
         await simulation.sleep_until(2 * MS)
 
     output = simulate(scenario)
-    assert (output.lines, output.exits) == ([], [("n1", 0, -signal.SIGKILL)])
+    assert output.lines == []
+    assert output.exits == [KILLED_EXIT]
 
 
 def test_points_are_counted_over_all_incarnations() -> None:
@@ -235,4 +239,4 @@ def test_points_are_counted_over_all_incarnations() -> None:
             await simulation.sleep_until(simulation.now_ns() + MS)
             simulation.kill("n1")
 
-    assert simulate(scenario, program_of(count)).texts() == ["0", "1", "2"]
+    assert simulate(scenario, program_of(count)).lines == ["0", "1", "2"]

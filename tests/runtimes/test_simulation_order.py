@@ -16,6 +16,7 @@ import trio._core._run as trio_run
 from chaosctl.runtimes import fixed_order
 from chaosctl.runtimes.fixed_order import OrderNotFixed
 from chaosctl.runtimes.simulation import Simulation, run_simulated
+from tests.runtimes.simulated import ANY_SEED
 
 
 def order_of_tasks(seed: int) -> str:
@@ -36,34 +37,38 @@ def order_of_tasks(seed: int) -> str:
     return "".join(order)
 
 
+def orders_of_several_seeds() -> list[str]:
+    return [order_of_tasks(seed) for seed in range(8)]
+
+
 def test_only_the_seed_orders_simultaneous_tasks() -> None:
-    orders = [order_of_tasks(seed) for seed in range(8)]
+    orders = orders_of_several_seeds()
     random.seed(1)
     trio_run._r.seed(1)
-    assert [order_of_tasks(seed) for seed in range(8)] == orders
-    assert len(set(orders)) > 4
+    assert orders_of_several_seeds() == orders
+    assert len(set(orders)) > len(orders) / 2, "most seeds give an order of their own"
 
 
 def test_trio_in_other_threads_does_not_affect_the_order() -> None:
-    alone = [order_of_tasks(seed) for seed in range(8)]
-    in_thread: list[list[str]] = []
+    undisturbed_orders = orders_of_several_seeds()
+    orders_in_thread: list[str] = []
     is_over = threading.Event()
 
     async def keep_scheduler_busy() -> None:
         while not is_over.is_set():
             await trio.lowlevel.checkpoint()
 
-    threads = [
-        threading.Thread(target=trio.run, args=(keep_scheduler_busy,)),
-        threading.Thread(target=lambda: in_thread.append([order_of_tasks(seed) for seed in range(8)])),
-    ]
-    for thread in threads:
-        thread.start()
-    in_main_thread = [order_of_tasks(seed) for seed in range(8)]
-    threads[1].join()
+    ordinary_trio = threading.Thread(target=trio.run, args=(keep_scheduler_busy,))
+    other_simulations = threading.Thread(target=lambda: orders_in_thread.extend(orders_of_several_seeds()))
+    ordinary_trio.start()
+    other_simulations.start()
+    orders_in_main_thread = orders_of_several_seeds()
+    other_simulations.join()
     is_over.set()
-    threads[0].join()
-    assert [in_main_thread, *in_thread] == [alone, alone]
+    ordinary_trio.join()
+
+    assert orders_in_main_thread == undisturbed_orders
+    assert orders_in_thread == undisturbed_orders
 
 
 def test_awaiting_asyncio_raises_type_error() -> None:
@@ -71,7 +76,7 @@ def test_awaiting_asyncio_raises_type_error() -> None:
         await asyncio.sleep(0)
 
     with pytest.raises(TypeError, match="unrecognized yield message"):
-        run_simulated(1, main)
+        run_simulated(ANY_SEED, main)
 
 
 def test_a_busy_task_does_not_starve_run_sync_soon() -> None:
@@ -84,18 +89,18 @@ def test_a_busy_task_does_not_starve_run_sync_soon() -> None:
             await simulation.sleep_until(simulation.now_ns() + 1)
         return 1_000
 
-    assert run_simulated(1, main) < 10
+    assert run_simulated(ANY_SEED, main) < 10
 
 
 @pytest.fixture
-def _unchecked() -> Iterator[None]:
+def _repeat_self_test() -> Iterator[None]:
     """Forget that trio was checked, which otherwise happens once per process."""
-    fixed_order._check_order.cache_clear()
+    fixed_order._enable_fixed_order.cache_clear()
     yield
-    fixed_order._check_order.cache_clear()
+    fixed_order._enable_fixed_order.cache_clear()
 
 
-@pytest.mark.usefixtures("_unchecked")
+@pytest.mark.usefixtures("_repeat_self_test")
 @pytest.mark.parametrize("part", ["_r", "_ALLOW_DETERMINISTIC_SCHEDULING", "GLOBAL_RUN_CONTEXT"])
 def test_an_incompatible_trio_is_rejected_with_advice(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulates a release of trio that has removed one private attribute."""
@@ -114,14 +119,14 @@ def test_an_incompatible_trio_is_rejected_with_advice(part: str, monkeypatch: py
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", False)
     monkeypatch.setattr(fixed_order, "TRIO_RUN", IncompatibleTrio())
     with pytest.raises(OrderNotFixed, match=rf"trio {trio.__version__} .* Install trio 0\.\d+, or use real"):
-        order_of_tasks(1)
+        order_of_tasks(ANY_SEED)
 
 
 def test_a_nested_simulation_is_rejected() -> None:
     async def main(_: Simulation) -> str:
         with pytest.raises(RuntimeError, match="from inside"):
-            order_of_tasks(1)
+            order_of_tasks(ANY_SEED)
         return "went on"
 
-    assert run_simulated(1, main) == "went on"
+    assert run_simulated(ANY_SEED, main) == "went on"
     assert trio.run(trio.sleep, 0) is None

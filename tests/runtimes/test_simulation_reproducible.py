@@ -19,7 +19,7 @@ from chaosctl.node.node import Node
 from chaosctl.runner.assembly import assemble
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import conduct
-from chaosctl.runtimes import guard
+from chaosctl.runtimes import watchdog
 from chaosctl.runtimes.simulation import Simulation, run_simulated
 
 TESTS = Path(__file__).parent.parent
@@ -28,7 +28,7 @@ LIBRARY = {  # As in conftest.py, which another version of Python can't import.
     for folder in (TESTS.parent / "experiments", TESTS / "experiments")
     for path in sorted(folder.glob("*/*.toml"))
 }
-SAMPLE = [  # Per pattern, one run with losses or crashes, and one with a pause or a partition.
+SAMPLE_EXPERIMENTS = [  # Per pattern, one run with losses or crashes, and one with a pause or a partition.
     "raft-election/leader-crash",
     "raft-election/leader-pause",
     "paxos/all-crash",
@@ -75,28 +75,31 @@ def digests_in_subprocess(names: list[str], seed: int, hash_seed: str, python: s
     """Return the digests that a new process computes, one after another."""
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
     program = [python, __file__, str(seed), *names]
-    done = subprocess.run(program, env=environment, capture_output=True, text=True, timeout=3600, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.split()
+    result = subprocess.run(program, env=environment, capture_output=True, text=True, timeout=3600, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout.split()
 
 
 @pytest.mark.thorough
 def test_signals_do_not_affect_the_recording(monkeypatch: pytest.MonkeyPatch) -> None:
-    quiet = digest("multi-paxos/crash", SEED)
-    monkeypatch.setattr(guard, "WATCH_S", 0.001)  # The watchdog then signals hundreds of times.
-    assert digest("multi-paxos/crash", SEED) == quiet
+    without_signals = digest("multi-paxos/crash", SEED)
+    monkeypatch.setattr(watchdog, "CHECK_INTERVAL_S", 0.001)  # The watchdog then signals hundreds of times.
+    assert digest("multi-paxos/crash", SEED) == without_signals
 
 
 @pytest.mark.thorough
 def test_the_hash_seed_does_not_affect_the_recording() -> None:
-    expected = [digest(name, SEED) for name in SAMPLE]
-    assert [digests_in_subprocess(SAMPLE, SEED, hash_seed) for hash_seed in ("0", "4294967295")] == [expected, expected]
-    assert digest(SAMPLE[0], SEED + 1) != expected[0]
+    expected = [digest(name, SEED) for name in SAMPLE_EXPERIMENTS]
+    for hash_seed in ("0", "4294967295"):  # The ends of its range.
+        assert digests_in_subprocess(SAMPLE_EXPERIMENTS, SEED, hash_seed) == expected
+    assert digest(SAMPLE_EXPERIMENTS[0], SEED + 1) != expected[0]
 
 
 @pytest.mark.conformance
 def test_earlier_runs_do_not_affect_the_recording() -> None:
-    assert digests_in_subprocess(SAMPLE, SEED, "0") == digests_in_subprocess(SAMPLE[::-1], SEED, "0")[::-1]
+    forwards = digests_in_subprocess(SAMPLE_EXPERIMENTS, SEED, hash_seed="0")
+    backwards = digests_in_subprocess(SAMPLE_EXPERIMENTS[::-1], SEED, hash_seed="0")
+    assert forwards == backwards[::-1]
 
 
 @pytest.mark.thorough
@@ -104,10 +107,10 @@ def test_earlier_runs_do_not_affect_the_recording() -> None:
 def test_other_versions_of_python_record_the_same_bytes(python: str) -> None:
     files = {name: load_file(path, catalogue()) for name, path in LIBRARY.items()}
     names = [name for name, file in files.items() if file.system.pattern and "simulation" in file.expect.runtimes]
-    digests = digests_in_subprocess(names, SEED, "5", python)
+    digests = digests_in_subprocess(names, SEED, hash_seed="5", python=python)
     assert dict(zip(names, digests, strict=True)) == {name: digest(name, SEED) for name in names}
 
 
-if __name__ == "__main__":
-    for each in sys.argv[2:]:
-        sys.stdout.write(f"{digest(each, int(sys.argv[1]))}\n")
+if __name__ == "__main__":  # The program of `digests_in_subprocess`.
+    for experiment_name in sys.argv[2:]:
+        sys.stdout.write(f"{digest(experiment_name, int(sys.argv[1]))}\n")

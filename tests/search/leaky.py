@@ -6,10 +6,10 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
 from chaosctl.patterns import PATTERNS
 from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
-from chaosctl.search.determinism import traced
-from chaosctl.search.trial import Trial
+from chaosctl.search.determinism import trace_run
+from chaosctl.search.seed_job import SeedJob
 
-_RUNS = count()
+_RUN_COUNTER = count()
 NAMES = [f"name-{number}" for number in range(40)]
 
 
@@ -61,7 +61,7 @@ class CountsRuns(Deterministic):
     violates = "nothing"
 
     def leak(self) -> object:
-        return next(_RUNS)
+        return next(_RUN_COUNTER)
 
 
 LEAKY = Pattern(
@@ -79,7 +79,7 @@ LEAKY = Pattern(
 )
 
 
-def traced_leaky(trial: Trial) -> bytes:
+def trace_leaky_run(job: SeedJob) -> bytes:
     """Trace a run, in a worker process. Only that process registers the pattern, so other tests never see it."""
     PATTERNS["leaky"] = "tests.search.leaky:LEAKY"
-    return traced(trial)
+    return trace_run(job)

@@ -1,7 +1,7 @@
 """`chaosctl compare` runs the same seeds for every variant, and marks only significant differences.
 
-A comparison has a column per variant, and a column has an outcome per seed. Each column is rated against the
-first. Most tests write the outcomes by hand. `as_document` turns a comparison into what `--json` prints.
+A comparison has a column per variant, and a column has a result per seed. Each column is rated against the first. Most
+tests write the results by hand. `as_document` turns a comparison into what `--json` prints.
 """
 
 import json
@@ -13,25 +13,28 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode, RunError
 from chaosctl.history.search_documents import LabelPart, label_text
-from chaosctl.metrics.demand import Window
+from chaosctl.metrics.availability_windows import Window
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.compare import Column, Comparison, Job, Outcome, compare, on_processes
+from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, compare, on_processes
 from chaosctl.search.compare_document import as_document
-from chaosctl.search.pool import Died
-from chaosctl.search.variants import variants
+from chaosctl.search.pool import JobFailure
+from chaosctl.search.variants import list_variants
+from chaosctl.units import NS_PER_S
 from tests.conftest import SHORT_PAXOS, plan_of
 
 
-def experiment():
+def short_experiment():
     return plan_of(SHORT_PAXOS, 0).experiment
 
 
-def outcome(seed, verdict="pass", expected="pass", **metrics):
-    """Return the outcome of one run. `lost_writes__all` sets the metric "lost-writes/all"."""
+def make_result(seed, verdict="pass", expected="pass", **metrics):
+    """Return the result of one run. `lost_writes__all` sets the metric "lost-writes/all"."""
     named = {name.replace("__", "/").replace("_", "-"): value for name, value in metrics.items()}
-    return Outcome(seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named)
+    return ColumnResult(
+        seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named
+    )
 
 
 def label(value, key=""):
@@ -39,29 +42,29 @@ def label(value, key=""):
 
 
 def comparison_of(*columns, runtime="simulation", **options):
-    """Return a comparison of columns, each a list of outcomes."""
+    """Return a comparison of columns, each a list of results."""
     filled_columns = []
-    for number, outcomes in enumerate(columns):
-        column = Column(label(f"column-{number}"), (), experiment())
-        column.outcomes = {result.seed: result for result in outcomes}
+    for number, results in enumerate(columns):
+        column = Column(label(f"column-{number}"), (), short_experiment())
+        column.results = {result.seed: result for result in results}
         filled_columns.append(column)
 
-    seeds = range(max(len(outcomes) for outcomes in columns))
+    seeds = range(max(len(results) for results in columns))
     return Comparison(filled_columns, seeds, runtime, **options)
 
 
-def rating(first, other, name="availability__all"):
+def rate(first, other, name="availability__all"):
     """Return how the values `other` are rated against the values `first`."""
 
     def column_of(values):
-        return [outcome(seed, **{name: value}) for seed, value in enumerate(values)]
+        return [make_result(seed, **{name: value}) for seed, value in enumerate(values)]
 
     document = as_document(comparison_of(column_of(first), column_of(other)))
     _first_cell, other_cell = document["metrics"][0]["values"]
     return other_cell["rating"]
 
 
-def chaosctl(*arguments):
+def run_compare(*arguments):
     return CliRunner().invoke(app, ["compare", *map(str, arguments)], env={"COLUMNS": "80"})
 
 
@@ -73,53 +76,58 @@ def arguments(tmp_path):
 
 
 def test_experiments_variants_and_values_multiply():
-    found = variants(["a/one.toml", "two"], ["bad"], ["workload.clients=1,4", "duration=50ms,1s"])
-    assert len(found) == 2 * 2 * 2 * 2
-    assert label_text(found[0].label) == "one correct clients=1 duration=50ms"
-    assert label_text(found[-1].label) == "two bad clients=4 duration=1s"
-    assert found[-1].overrides[-2:] == ("workload.clients=4", "duration=1s")
+    columns = list_variants(["a/one.toml", "two"], ["bad"], ["workload.clients=1,4", "duration=50ms,1s"])
+    assert len(columns) == 2 * 2 * 2 * 2
+    assert label_text(columns[0].label) == "one correct clients=1 duration=50ms"
+    assert label_text(columns[-1].label) == "two bad clients=4 duration=1s"
+    assert columns[-1].overrides[-2:] == ("workload.clients=4", "duration=1s")
 
 
 def test_equal_stems_get_distinct_labels():
-    assert [each.label for each in variants(["paxos/lossy", "two-phase-commit/lossy"], [], [])] == [
+    assert [column.label for column in list_variants(["paxos/lossy", "two-phase-commit/lossy"], [], [])] == [
         label("paxos/lossy"),
         label("two-phase-commit/lossy"),
     ]
 
 
 def test_a_value_with_commas_in_it_is_one_value():
-    found = variants(["a"], [], ['system.roles.voter=["n1", "n2"],["n1"]'])
-    assert [each.overrides for each in found] == [('system.roles.voter=["n1", "n2"]',), ('system.roles.voter=["n1"]',)]
+    columns = list_variants(["a"], [], ['system.roles.voter=["n1", "n2"],["n1"]'])
+    assert [column.overrides for column in columns] == [
+        ('system.roles.voter=["n1", "n2"]',),
+        ('system.roles.voter=["n1"]',),
+    ]
 
 
 @pytest.mark.parametrize("text", ["workload.clients", "workload.clients=", "=1,2"])
 def test_a_key_without_values_is_refused(text):
     with pytest.raises(BadInput):
-        variants(["a"], [], [text])
+        list_variants(["a"], [], [text])
 
 
 def test_columns_take_turns_with_the_same_seeds():
-    comparison = Comparison([Column(label(name), (), experiment()) for name in "ab"], range(3, 6), "processes")
-    ran = []
+    comparison = Comparison([Column(label(name), (), short_experiment()) for name in "ab"], range(3, 6), "processes")
+    order = []
 
     def run(jobs):
         for job in jobs:
-            ran.append((job.seed, job.column))
-            yield job, outcome(job.seed)
+            order.append((job.seed, job.column))
+            yield job, make_result(job.seed)
 
     compare(comparison, run, lambda _: None)
-    assert ran == [(3, 0), (3, 1), (4, 0), (4, 1), (5, 0), (5, 1)]
-    assert [sorted(column.outcomes) for column in comparison.columns] == [[3, 4, 5]] * 2
+
+    assert order == [(3, 0), (3, 1), (4, 0), (4, 1), (5, 0), (5, 1)]
+    assert [sorted(column.results) for column in comparison.columns] == [[3, 4, 5]] * 2
 
 
 def test_interrupt_keeps_results():
-    comparison = Comparison([Column(label("a"), (), experiment())], range(3), "simulation")
+    comparison = Comparison([Column(label("a"), (), short_experiment())], range(3), "simulation")
 
     def run(jobs):
-        yield next(jobs), outcome(0)
+        yield next(jobs), make_result(0)
         raise KeyboardInterrupt
 
     compare(comparison, run, lambda _: None)
+
     assert comparison.exit_code is ExitCode.INTERRUPTED
     assert as_document(comparison)["columns"][0]["verdicts"] == {"pass": 1}
 
@@ -136,45 +144,46 @@ def test_interrupt_keeps_results():
         ([0.1, 0.1, 0.1], [0.9, 0.9, 0.9], ""),  # Too few seeds.
         ([0.5] * 20, [0.5] * 14 + [0.6] * 6, ""),  # The medians are the same.
     ],
+    ids=["always higher", "always lower", "7 of 8", "8 of 9", "separate", "overlapping", "3 seeds", "equal medians"],
 )
 def test_only_significant_differences_are_rated(first, other, expected):
-    assert rating(first, other) == expected
+    assert rate(first, other) == expected
 
 
 def test_rating_follows_the_metrics_direction():
-    assert rating([1.0] * 6, [0.5] * 6, "recovery_time__all") == "better"
-    assert rating([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
+    assert rate([1.0] * 6, [0.5] * 6, "recovery_time__all") == "better"
+    assert rate([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
 def test_lower_bound_is_marked():
-    ended = [outcome(seed, takeover_time__all=0.1) for seed in range(4)]
-    unended = [outcome(seed, takeover_time__all=2.0) for seed in range(4)]
-    for each in unended[:3]:
-        each.at_least = ("takeover-time",)
-    shown = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
-    assert ">= 2 s x20 worse" in shown
+    ended = [make_result(seed, takeover_time__all=0.1) for seed in range(4)]
+    unended = [make_result(seed, takeover_time__all=2.0) for seed in range(4)]
+    for result in unended[:3]:
+        result.lower_bounds = ("takeover-time",)
+    text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
+    assert ">= 2 s x20 worse" in text
 
 
 def test_partial_sample_shows_its_size():
-    shown = render(as_document(comparison_of([outcome(0, takeover_time__all=0.1), outcome(1)])), ASCII, 80)
-    assert "0.1 s [1]" in shown
+    text = render(as_document(comparison_of([make_result(0, takeover_time__all=0.1), make_result(1)])), ASCII, 80)
+    assert "0.1 s [1]" in text
 
 
 def test_wide_table_is_split():
-    columns = [[outcome(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
+    columns = [[make_result(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
     document = as_document(comparison_of(*columns))
     short, detailed = render(document, ASCII, 80), render(document, ASCII, 80, details=True)
-    for shown in (short, detailed):
-        assert max(map(len, shown.splitlines())) <= 80
-        assert all(f"column-{number}" in shown for number in range(7))
+    for text in (short, detailed):
+        assert max(map(len, text.splitlines())) <= 80
+        assert all(f"column-{number}" in text for number in range(7))
     assert short.count("column-0") == 1
     assert detailed.count("column-0") == detailed.count("expected") > 1
     assert render(document, ASCII, 400, details=True).count("column-0") == 1
 
 
 def test_short_table_layout():
-    fast = [outcome(0, takeover_time__all=0.1, lost_writes__all=0)]
-    slow = [outcome(0, takeover_time__all=0.4, lost_writes__all=0)]
+    fast = [make_result(0, takeover_time__all=0.1, lost_writes__all=0)]
+    slow = [make_result(0, takeover_time__all=0.4, lost_writes__all=0)]
     document = as_document(comparison_of(fast, slow))
     for column, pattern in zip(document["columns"], ("raft", "bully"), strict=True):
         column["label"] = label(pattern, key="pattern")
@@ -189,15 +198,15 @@ def test_short_table_layout():
 
 
 def test_unexpected_column_is_explained():
-    document = as_document(comparison_of([outcome(0)], [outcome(0, "fail")]))
+    document = as_document(comparison_of([make_result(0)], [make_result(0, "fail")]))
     assert document["exit_code"] == ExitCode.REGRESSED
-    shown = render(document, UNICODE, 80)
-    assert shown.startswith("✗ NOT AS EXPECTED")
-    assert "column-1: fail, seed 0: said fail" in shown
+    text = render(document, UNICODE, 80)
+    assert text.startswith("✗ NOT AS EXPECTED")
+    assert "column-1: fail, seed 0: said fail" in text
 
 
 @pytest.mark.parametrize(
-    ("outcomes", "code"),
+    ("verdicts", "code"),
     [
         (["pass", "pass"], ExitCode.PASSED),
         (["pass", "unknown"], ExitCode.UNKNOWN),
@@ -205,30 +214,34 @@ def test_unexpected_column_is_explained():
         (["fail", "broken"], ExitCode.RUN_ERROR),
     ],
 )
-def test_the_worst_column_decides_the_exit_code(outcomes, code):
-    assert comparison_of(*([outcome(0, verdict)] for verdict in outcomes)).exit_code is code
+def test_the_worst_column_decides_the_exit_code(verdicts, code):
+    assert comparison_of(*([make_result(0, verdict)] for verdict in verdicts)).exit_code is code
 
 
 def test_worker_crash_is_reported():
-    comparison = Comparison([Column(label("a"), (), experiment())], range(1), "simulation")
-    compare(comparison, lambda jobs: ((job, Died("no memory left")) for job in jobs), lambda _: None)
+    comparison = Comparison([Column(label("a"), (), short_experiment())], range(1), "simulation")
+
+    compare(comparison, lambda jobs: ((job, JobFailure("no memory left")) for job in jobs), lambda _: None)
+
     assert comparison.exit_code is ExitCode.RUN_ERROR
     assert "no memory left" in render(as_document(comparison), ASCII, 80)
 
 
 def test_markdown_is_one_escaped_table():
-    document = as_document(comparison_of([outcome(0, availability__all=0.5)], [outcome(0, availability__all=1.0)]))
+    document = as_document(
+        comparison_of([make_result(0, availability__all=0.5)], [make_result(0, availability__all=1.0)])
+    )
     document["columns"][1]["label"] = label("a|b*")
-    shown = render_markdown(document)
-    assert r"| | column-0 | a\|b\* |" in shown
-    assert "| whole run, availability in 1 s | 50 % | 100 % |" in shown
+    text = render_markdown(document)
+    assert r"| | column-0 | a\|b\* |" in text
+    assert "| whole run, availability in 1 s | 50 % | 100 % |" in text
     assert "| availability in 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
 
 
 def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
-    ran = chaosctl(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--json")
-    document = json.loads(ran.stdout)
-    assert ran.exit_code == ExitCode.PASSED
+    command = run_compare(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--json")
+    document = json.loads(command.stdout)
+    assert command.exit_code == ExitCode.PASSED
     assert [label_text(column["label"]) for column in document["columns"]] == ["nodes=3", "nodes=4"]
     assert [column["verdicts"] for column in document["columns"]] == [{"pass": 2}] * 2
     [folder] = [path for path in (tmp_path / "results" / "compare").iterdir() if not path.is_symlink()]
@@ -239,27 +252,29 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
 @pytest.mark.parametrize(("rules", "code"), [("majority,none", ExitCode.PASSED), ("majority", ExitCode.REGRESSED)])
 def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
     vary = ["--vary", f"system.options.rule={rules}", "--seeds", 1, "--results", tmp_path]
-    assert chaosctl("split-brain/two-three-both-serve", *vary).exit_code == code
+    assert run_compare("split-brain/two-three-both-serve", *vary).exit_code == code
 
 
 def test_the_same_comparison_gives_the_same_table(arguments):
-    tables = {chaosctl(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--markdown").stdout for _ in range(2)}
+    tables = {
+        run_compare(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--markdown").stdout for _ in range(2)
+    }
     assert len(tables) == 1
 
 
 def test_broken_variant_is_expected_to_fail(tmp_path):
     options = ["--seeds", 1, "--results", tmp_path, "--set", "system.nodes=4", "--set", "duration=1500ms"]
-    ran = chaosctl("raft-election/leader-in-minority", "--broken", "half-quorum,votes-again", *options, "--json")
-    _, failing, passing = json.loads(ran.stdout)["columns"]
+    command = run_compare("raft-election/leader-in-minority", "--broken", "half-quorum,votes-again", *options, "--json")
+    _, failing, passing = json.loads(command.stdout)["columns"]
     assert (failing["expected"], failing["exit_code"]) == ("fail", ExitCode.PASSED)
     assert "quorum-backed" in failing["violated"]
     assert passing["verdicts"] != {"fail": 1}
-    assert ran.exit_code != ExitCode.PASSED
+    assert command.exit_code != ExitCode.PASSED
 
 
 def test_unchecked_property_is_not_shown_as_passed(tmp_path):
-    ran = chaosctl("eventual/partition", "cap/no-partition", "--seeds", 1, "--results", tmp_path, "--all")
-    [row] = [line.split() for line in ran.stdout.splitlines() if line.split()[:1] == ["linearizable"]]
+    command = run_compare("eventual/partition", "cap/no-partition", "--seeds", 1, "--results", tmp_path, "--all")
+    [row] = [line.split() for line in command.stdout.splitlines() if line.split()[:1] == ["linearizable"]]
     assert row == ["linearizable", "-", "1"]
 
 
@@ -273,7 +288,7 @@ def test_unchecked_property_is_not_shown_as_passed(tmp_path):
     ],
 )
 def test_bad_input_is_refused_before_running(options, message, arguments, tmp_path):
-    refused = chaosctl(*arguments, *options)
+    refused = run_compare(*arguments, *options)
     assert isinstance(refused.exception, BadInput)
     assert message in str(refused.exception)
     assert not (tmp_path / "results").exists()
@@ -284,11 +299,14 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
         raise RunError(f"node n1 of seed {plan.seed} would not start")
 
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", refuse)
-    comparison = Comparison([Column(label("a"), (), experiment())], range(2), "processes")
-    jobs = [Job(0, SHORT_PAXOS, seed) for seed in comparison.seeds]
-    found = [outcome for _, outcome in on_processes(comparison, tmp_path)(jobs)]
-    assert [(each.verdict, each.why) for each in found] == [
-        ("broken", f"node n1 of seed {seed} would not start") for seed in range(2)
+    comparison = Comparison([Column(label("a"), (), short_experiment())], range(2), "processes")
+    jobs = [ColumnJob(0, SHORT_PAXOS, seed) for seed in comparison.seeds]
+
+    run_jobs = on_processes(comparison, tmp_path)
+    results = [result for _job, result in run_jobs(jobs)]
+
+    assert [(result.verdict, result.why) for result in results] == [
+        ("broken", f"node n1 of seed {seed} would not start") for seed in comparison.seeds
     ]
 
 
@@ -298,56 +316,58 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     ids=["the largest", "a busy machine repeats all, once", "a failure is kept"],
 )
 def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tmp_path):
-    used = []  # The slowdown of each run.
-    chosen = iter([1, 4])  # The slowdown that each column would need alone.
+    slowdowns_used = []  # The slowdown of each run.
+    slowdowns_alone = iter([1, 4])  # The slowdown that each column would need alone.
     finished = run_in_simulation(plan_of(SHORT_PAXOS, 0), None)
 
     def run(_plan, _results, slowdown):
-        word = verdicts[len(used)]
-        used.append(slowdown)
-        exit_code = ExitCode.UNKNOWN if word == "unknown" else ExitCode.PASSED
-        verdict = msgspec.structs.replace(finished.verdict, verdict=word, exit_code=exit_code)
+        verdict_name = verdicts[len(slowdowns_used)]
+        slowdowns_used.append(slowdown)
+        exit_code = ExitCode.UNKNOWN if verdict_name == "unknown" else ExitCode.PASSED
+        verdict = msgspec.structs.replace(finished.verdict, verdict=verdict_name, exit_code=exit_code)
         return msgspec.structs.replace(finished, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
-    monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(chosen))
-    monkeypatch.setattr("chaosctl.search.compare.slowdown_needed", lambda _: used[-1] + 1)
-    comparison = Comparison([Column(label(name), (), experiment()) for name in "ab"], range(1), "processes")
+    monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(slowdowns_alone))
+    monkeypatch.setattr("chaosctl.search.compare.slowdown_needed", lambda _: slowdowns_used[-1] + 1)
+    comparison = Comparison([Column(label(name), (), short_experiment()) for name in "ab"], range(1), "processes")
+
     compare(comparison, on_processes(comparison, tmp_path), lambda _: None)
-    assert used == slowdowns
+
+    assert slowdowns_used == slowdowns
     assert f"all {slowdowns[-1]} times slower" in render(as_document(comparison), ASCII, 80)
 
 
 def test_a_variant_that_a_busy_machine_disturbed_is_named():
-    disturbed = msgspec.structs.replace(outcome(0), is_disturbed=True)
-    shown = render(as_document(comparison_of([outcome(0)], [disturbed])), ASCII, 80)
-    assert "column-1: a busy machine disturbed the metrics in 1 of 1 runs." in shown
-    assert "column-0:" not in shown
+    disturbed = msgspec.structs.replace(make_result(0), is_disturbed=True)
+    text = render(as_document(comparison_of([make_result(0)], [disturbed])), ASCII, 80)
+    assert "column-1: a busy machine disturbed the metrics in 1 of 1 runs." in text
+    assert "column-0:" not in text
 
 
 def test_an_outage_that_outlasts_its_fault_is_shown_whole():
-    column = [outcome(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
+    column = [make_result(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
     assert "| whole run, longest-unavailability | 4.3 s | 4.3 s |" in render_markdown(
         as_document(comparison_of(column, column))
     )
 
 
 def test_availability_curve_shows_a_rare_outage():
-    seeds = [outcome(seed) for seed in range(5)]
-    for each, share in zip(seeds, (0.0, 1.0, 1.0, 1.0, None), strict=True):
-        each.windows = (Window(0, 10**9, 1.0), Window(10**9, 2 * 10**9, share))
-    (column,) = as_document(comparison_of(seeds))["columns"]
+    results = [make_result(seed) for seed in range(5)]
+    for result, share in zip(results, (0.0, 1.0, 1.0, 1.0, None), strict=True):
+        result.windows = (Window(0, NS_PER_S, 1.0), Window(NS_PER_S, 2 * NS_PER_S, share))
+    (column,) = as_document(comparison_of(results))["columns"]
     assert [share for _, share in column["availability_over_time"]] == [1.0, 0.75]
 
 
 @pytest.mark.processes
 def test_runs_on_processes_are_kept_below_the_comparison(arguments):
-    ran = chaosctl(*arguments, "--vary", "system.nodes=1,2", "--seeds", 1, "--processes", "--json")
-    first, second = json.loads(ran.stdout)["columns"]
+    command = run_compare(*arguments, "--vary", "system.nodes=1,2", "--seeds", 1, "--processes", "--json")
+    first, second = json.loads(command.stdout)["columns"]
     assert "1-nodes-1" in first["runs"][0]
     assert "2-nodes-2" in second["runs"][0]
 
 
 def test_detailed_legend_explains_the_sign_of_a_lower_bound():
-    document = as_document(comparison_of([outcome(0)], [outcome(0)]))
+    document = as_document(comparison_of([make_result(0)], [make_result(0)]))
     assert ">=:" in render(document, UNICODE, 80, details=True)

@@ -1,6 +1,6 @@
 """A Dask cluster gives the same results as a local pool, even if a worker is killed.
 
-`pool.run(jobs)` yields (job, result) pairs. The result is `Died` if the job raised. Small jobs are in jobs.py.
+`pool.run(jobs)` yields (job, result) pairs. The result is `JobFailure` if the job raised. Small jobs are in jobs.py.
 """
 
 import json
@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.search.dask_pool import DaskPool
-from chaosctl.search.pool import Died, Pool
-from chaosctl.search.trial import Trial, run_trial
+from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import text_of
 from tests.search import jobs
 
@@ -42,13 +42,13 @@ def test_killed_worker_loses_no_job(address):
 
 
 def test_a_cluster_gives_the_same_results_as_this_machine(address):
-    trials = [Trial(text_of("paxos/own-value"), seed) for seed in range(6)]
+    seed_jobs = [SeedJob(text_of("paxos/own-value"), seed) for seed in range(6)]
 
     def results_of(pool):
-        return {trial.seed: (result.verdict, result.why, result.metrics) for trial, result in pool.run(trials)}
+        return {job.seed: (result.verdict, result.why, result.metrics) for job, result in pool.run(seed_jobs)}
 
-    remote = results_of(DaskPool(run_trial, address))
-    local = results_of(Pool(run_trial, workers=1))
+    remote = results_of(DaskPool(run_seed, address))
+    local = results_of(Pool(run_seed, workers=1))
     assert remote == local
 
 
@@ -78,9 +78,9 @@ def test_scheduler_without_workers_is_bad_input(monkeypatch):
 
 
 def test_a_job_that_raises_on_a_cluster_is_named(address):
-    ((_job, died),) = DaskPool(jobs.fail, address).run([1])
-    assert isinstance(died, Died)
-    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", died.how)
+    ((_job, failure),) = DaskPool(jobs.fail, address).run([1])
+    assert isinstance(failure, JobFailure)
+    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", failure.reason)
 
 
 def test_missing_scheduler_is_bad_input(monkeypatch):

@@ -7,9 +7,9 @@ leaky.py has one variant for each kind.
 import pytest
 
 from chaosctl.search.determinism import check_determinism
-from chaosctl.search.trial import Trial
+from chaosctl.search.seed_job import SeedJob
 from tests.conftest import EXPERIMENTS, text_of
-from tests.search.leaky import traced_leaky
+from tests.search.leaky import trace_leaky_run
 
 LEAKY = """
 name = "leaky"
@@ -17,22 +17,25 @@ duration = "1s"
 [system]
 pattern = "leaky"
 nodes = 2
-broken = "{leak}"
+{broken}
 [workload]
 clients = 2
 rate = 20
 """
 
-SAMPLE = sorted(EXPERIMENTS)[::3]
+SEEDS = range(4)
+
+SAMPLED_EXPERIMENTS = sorted(EXPERIMENTS)[::3]
 """Every third experiment. Those of one pattern are neighbours, and run mostly the same code."""
 
 pytestmark = pytest.mark.thorough  # Two processes are started for each.
 
 
-def differences(text, seeds, trace=None):
-    """Return the first difference between the two runs of each seed, or None for a seed without one."""
-    trials = [Trial(text, seed) for seed in range(seeds)]
-    return dict(check_determinism(trials, 2, trace))
+def find_differences(leak=None):
+    """Run the leaky pattern twice per seed. Return the first difference of each seed, or None if it has none."""
+    text = LEAKY.format(broken=f'broken = "{leak}"' if leak else "")
+    jobs = [SeedJob(text, seed) for seed in SEEDS]
+    return dict(check_determinism(jobs, workers=2, trace=trace_leaky_run))
 
 
 @pytest.mark.parametrize(
@@ -45,29 +48,30 @@ def differences(text, seeds, trace=None):
     ],
 )
 def test_planted_leak_is_located(leak, place):
-    found = differences(LEAKY.format(leak=leak), 4, traced_leaky)
-    assert sorted(found) == [0, 1, 2, 3]
-    assert all(found.values())
-    first = found[0]
+    differences_by_seed = find_differences(leak)
+
+    assert sorted(differences_by_seed) == list(SEEDS)
+    assert all(differences_by_seed.values())
+    first = differences_by_seed[0]
     assert place in first.place
     assert first.first != first.second
     assert first.before
 
 
 def test_pattern_without_leak_passes():
-    assert set(differences(LEAKY.replace('broken = "{leak}"', ""), 4, traced_leaky).values()) == {None}
+    assert set(find_differences().values()) == {None}
 
 
 @pytest.mark.conformance
 def test_built_in_experiment_is_deterministic():
-    """Each trial runs in a fresh process and in a reused one, with different hash seeds."""
-    texts = [text_of(name) for name in SAMPLE]
+    """Each job runs in a fresh process and in a reused one, with different hash seeds."""
+    texts = [text_of(name) for name in SAMPLED_EXPERIMENTS]
     simulated = [text for text in texts if 'runtimes = ["processes"]' not in text]
-    trials = [Trial(text, number) for number, text in enumerate(simulated)]
-    found = [difference for _, difference in check_determinism(trials, 2) if difference is not None]
-    assert not found
+    jobs = [SeedJob(text, number) for number, text in enumerate(simulated)]
+    differences = [difference for _, difference in check_determinism(jobs, workers=2) if difference is not None]
+    assert not differences
 
 
 def test_swarm_is_deterministic():
-    trials = [Trial(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
-    assert [difference for _, difference in check_determinism(trials, 2)] == [None] * 2
+    jobs = [SeedJob(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
+    assert [difference for _, difference in check_determinism(jobs, workers=2)] == [None] * 2

@@ -1,9 +1,8 @@
 """`explore` finds the bugs of broken variants, and none in correct patterns.
 
-An exploration first runs without faults: the baseline. That shows the places, each written as
-`Place(node, point or message, destination, nth)`. Then it tries schedules of one fault (singles) or two (pairs)
-at these places. A schedule is missed if a fault's place is never reached, and a counterexample if a check
-fails.
+An exploration first runs without faults, to find the sites: the messages and points at which a fault can be placed.
+Then it tries schedules of one fault (singles) or two (pairs). A schedule is missed if the run never reaches the site of
+one of its faults, and is a counterexample if a check fails.
 """
 
 import json
@@ -17,57 +16,54 @@ from typer.testing import CliRunner
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.errors import ExitCode
-from chaosctl.experiment.library import find
+from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load, load_file
 from chaosctl.patterns.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.reports import explore_text
 from chaosctl.reports.symbols import ASCII
-from chaosctl.runner.run import judge_in_simulation
-from chaosctl.search.explore import (
-    Breadth,
-    Counterexample,
-    Exploration,
-    as_document,
-    explore,
-    write_files,
-)
-from chaosctl.search.pool import Died, Pool
-from chaosctl.search.schedules import Attempt, Outcome, Place, PlacedFault, plan_of, try_schedule
+from chaosctl.runner.search_runs import judge_in_simulation
+from chaosctl.search.explore import Counterexample, Exploration, ExploreOptions, as_document, explore, write_files
+from chaosctl.search.pool import JobFailure, Pool
+from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, ScheduleResult, plan_of, try_schedule
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed
 from tests.mutants.table import MUTANTS
 
 MANAGER = "transaction-manager"
 
+SEED = 1
+
 
 class InlinePool:
-    """Runs attempts serially in this process, and records them in `ran`."""
+    """Runs jobs serially in this process, and records them in `jobs_run`."""
 
     def __init__(self) -> None:
-        self.ran: list[Attempt] = []
+        self.jobs_run: list[ScheduleJob] = []
 
-    def run(self, jobs: Iterable[Attempt], _seconds: float | None = None) -> Iterator[tuple[Attempt, Outcome | Died]]:
+    def run(
+        self, jobs: Iterable[ScheduleJob], _seconds: float | None = None
+    ) -> Iterator[tuple[ScheduleJob, ScheduleResult | JobFailure]]:
         for job in jobs:
-            self.ran.append(job)
+            self.jobs_run.append(job)
             yield job, try_schedule(job)
 
 
 def explore_two_phase_commit(
-    *overrides: str, breadth: Breadth | None = None, pool: InlinePool | None = None
+    *overrides: str, options: ExploreOptions | None = None, pool: InlinePool | None = None
 ) -> Exploration:
-    experiment = load_file(find("two-phase-commit/explore"), catalogue(), overrides)
-    return explore(experiment, 1, breadth or Breadth(), pool or InlinePool())
+    experiment = load_file(find_experiment("two-phase-commit/explore"), catalogue(), overrides)
+    return explore(experiment, SEED, options or ExploreOptions(), pool or InlinePool())
 
 
-def explore_file(name: str, breadth: Breadth) -> Exploration:
+def explore_file(name: str, options: ExploreOptions) -> Exploration:
     experiment = load_file(EXPERIMENTS[name], catalogue())
-    return explore(experiment, experiment.seed or 0, breadth, InlinePool())
+    return explore(experiment, experiment.seed or 0, options, InlinePool())
 
 
 def assert_sample_passes(exploration: Exploration) -> None:
     """Assert that only the untried schedules keep an exploration from passing."""
     assert exploration.counterexamples == []
-    assert replace(exploration, is_cut_short=False).exit_code == ExitCode.PASSED, exploration.baseline.why
+    assert replace(exploration, is_cut_short=False).exit_code == ExitCode.PASSED, exploration.without_faults.why
 
 
 def violated_by(exploration: Exploration) -> set[str]:
@@ -77,7 +73,7 @@ def violated_by(exploration: Exploration) -> set[str]:
 @pytest.mark.thorough
 def test_all_single_faults_take_effect_and_pass() -> None:
     exploration = explore_two_phase_commit()
-    assert exploration.baseline.verdict == "pass"
+    assert exploration.without_faults.verdict == "pass"
     assert exploration.counterexamples == []
     assert dict(exploration.unknown) == {}
     assert exploration.missed == 0
@@ -88,12 +84,12 @@ def test_all_single_faults_take_effect_and_pass() -> None:
 @pytest.mark.conformance
 def test_pairs_pass_and_reach_recovery() -> None:
     pool = InlinePool()
-    exploration = explore_two_phase_commit(breadth=Breadth(pairs=True, limit=500), pool=pool)
+    exploration = explore_two_phase_commit(options=ExploreOptions(pairs=True, limit=500), pool=pool)
     assert exploration.pairs.tried == 500 - exploration.singles.total
     assert exploration.pairs.total > 10_000
     assert_sample_passes(exploration)
-    second_faults = [attempt.schedule[1] for attempt in pool.ran if len(attempt.schedule) == 2]
-    assert {fault.place.nth for fault in second_faults if fault.place.name == f"{MANAGER}.starts:pre"} == {2}
+    second_faults = [job.schedule[1] for job in pool.jobs_run if len(job.schedule) == 2]
+    assert {fault.site.nth for fault in second_faults if fault.site.name == f"{MANAGER}.starts:pre"} == {2}
 
 
 EXPLORE_EXPERIMENTS = sorted(name for name in EXPERIMENTS if "/explore" in name)
@@ -108,26 +104,27 @@ EXPLORE_EXPERIMENTS = sorted(name for name in EXPERIMENTS if "/explore" in name)
     ],
 )
 def test_correct_patterns_survive_single_faults(name: str) -> None:
-    exploration = explore_file(name, Breadth(limit=60))
+    exploration = explore_file(name, ExploreOptions(limit=60))
     assert_sample_passes(exploration)
 
 
 def test_only_operator_commands_are_kept() -> None:
-    exploration = explore_file("outbox/reconciler-crash", Breadth(limit=2))
-    kinds = [fault.kind for fault in load(exploration.text, catalogue()).faults]
-    assert (kinds, exploration.passed, exploration.missed) == (["operator"] * 3, 2, 0)
+    exploration = explore_file("outbox/reconciler-crash", ExploreOptions(limit=2))
+    kinds = [fault.kind for fault in load(exploration.experiment_toml, catalogue()).faults]
+    assert kinds == ["operator"] * 3
+    assert (exploration.passed, exploration.missed) == (2, 0)
 
 
 def test_operator_command_does_not_hide_a_missed_fault() -> None:
     text = EXPERIMENTS["outbox/explore-damaged"].read_text(encoding="utf-8")
-    unreachable = PlacedFault(Place("n1", "resource-manager.repair:pre", "", 9), "crash")
-    assert try_schedule(Attempt(text, 1, (unreachable,))).missed
+    unreachable = PlacedFault(FaultSite("n1", "resource-manager.repair:pre", dest="", nth=9), "crash")
+    assert try_schedule(ScheduleJob(text, SEED, (unreachable,))).missed
 
 
 def test_counterexample_keeps_operator_commands(tmp_path: Path) -> None:
-    exploration = explore_file("message-transaction/explore-poison", Breadth(limit=1))
-    _, first_place = exploration.baseline.places[0]
-    counterexample = Counterexample((PlacedFault(first_place, "drop"),), ("nothing-left",), "why")
+    exploration = explore_file("message-transaction/explore-poison", ExploreOptions(limit=1))
+    _, first_site = exploration.without_faults.reached[0]
+    counterexample = Counterexample((PlacedFault(first_site, "drop"),), ("nothing-left",), "why")
     exploration.counterexamples.append(counterexample)
     written = load_file(write_files(exploration, tmp_path)[counterexample.schedule], catalogue())
     assert [fault.kind for fault in written.faults] == ["operator", "loss"]
@@ -156,24 +153,24 @@ def test_counterexample_reproduces(tmp_path: Path) -> None:
 
 
 def test_crash_during_stalled_commit_reports_no_commit() -> None:
-    text = find("two-phase-commit/explore").read_text(encoding="utf-8")
-    stalled = PlacedFault(Place("n2", "resource-manager.commit-prepared:pre", "", 1), "stall")
-    crashed = PlacedFault(Place("n2", "resource-manager.rpc.inquire:post", "", 1), "crash")
-    outcome = try_schedule(Attempt(text, 1, (stalled, crashed)))
-    assert (outcome.verdict, outcome.missed) == ("pass", False), outcome.why
+    text = find_experiment("two-phase-commit/explore").read_text(encoding="utf-8")
+    stalled = PlacedFault(FaultSite("n2", "resource-manager.commit-prepared:pre", dest="", nth=1), "stall")
+    crashed = PlacedFault(FaultSite("n2", "resource-manager.rpc.inquire:post", dest="", nth=1), "crash")
+    result = try_schedule(ScheduleJob(text, SEED, (stalled, crashed)))
+    assert (result.verdict, result.missed) == ("pass", False), result.why
 
 
 def test_unreached_fault_counts_as_missed() -> None:
-    text = find("two-phase-commit/explore").read_text(encoding="utf-8")
-    unreachable = PlacedFault(Place("n1", f"{MANAGER}.decision:pre", "", 7), "crash")
-    lost = PlacedFault(Place("n1", "prepare", "n2", 9), "drop")
+    text = find_experiment("two-phase-commit/explore").read_text(encoding="utf-8")
+    unreachable = PlacedFault(FaultSite("n1", f"{MANAGER}.decision:pre", dest="", nth=7), "crash")
+    lost = PlacedFault(FaultSite("n1", "prepare", dest="n2", nth=9), "drop")
     for fault in (unreachable, lost):
-        outcome = try_schedule(Attempt(text, 1, (fault,)))
-        assert (outcome.verdict, outcome.missed) == ("unknown", True)
+        result = try_schedule(ScheduleJob(text, SEED, (fault,)))
+        assert (result.verdict, result.missed) == ("unknown", True)
 
 
 def test_limit_is_respected_and_reported() -> None:
-    exploration = explore_two_phase_commit(breadth=Breadth(limit=5))
+    exploration = explore_two_phase_commit(options=ExploreOptions(limit=5))
     text = explore_text.render(as_document(exploration, {}), ASCII)
     assert exploration.tried == 5
     assert f"chaosctl tried 5 of {exploration.singles.total} single faults: 0 failed, 5 passed." in text
@@ -182,30 +179,32 @@ def test_limit_is_respected_and_reported() -> None:
 
 
 class PassingPool(InlinePool):
-    """Passes attempts without running them. The user presses Ctrl-C after `interrupt_after` of them."""
+    """Passes jobs without running them. The user presses Ctrl-C after `interrupt_after` of them."""
 
     def __init__(self, interrupt_after: int | None = None) -> None:
         self.interrupt_after = interrupt_after
 
-    def run(self, jobs: Iterable[Attempt], _seconds: float | None = None) -> Iterator[tuple[Attempt, Outcome | Died]]:
+    def run(
+        self, jobs: Iterable[ScheduleJob], _seconds: float | None = None
+    ) -> Iterator[tuple[ScheduleJob, ScheduleResult | JobFailure]]:
         for number, job in enumerate(jobs):
             if number == self.interrupt_after:
                 raise KeyboardInterrupt
-            yield job, Outcome("pass", "")
+            yield job, ScheduleResult("pass", "")
 
 
 def test_only_an_exploration_that_tried_everything_passes() -> None:
-    def exit_code(breadth: Breadth, *overrides: str) -> ExitCode:
-        return explore_two_phase_commit(*overrides, breadth=breadth, pool=PassingPool()).exit_code
+    def exit_code(options: ExploreOptions, *overrides: str) -> ExitCode:
+        return explore_two_phase_commit(*overrides, options=options, pool=PassingPool()).exit_code
 
     total = explore_two_phase_commit(pool=PassingPool()).singles.total
-    assert exit_code(Breadth(limit=total)) == ExitCode.PASSED
-    assert exit_code(Breadth(limit=total - 1)) == ExitCode.UNKNOWN
-    assert exit_code(Breadth(limit=total, pairs=True)) == ExitCode.UNKNOWN
+    assert exit_code(ExploreOptions(limit=total)) == ExitCode.PASSED
+    assert exit_code(ExploreOptions(limit=total - 1)) == ExitCode.UNKNOWN
+    assert exit_code(ExploreOptions(limit=total, pairs=True)) == ExitCode.UNKNOWN
 
     expects_failure = ("expect.verdict=fail", 'expect.violates=["atomic-commit"]')
-    assert exit_code(Breadth(), *expects_failure) == ExitCode.REGRESSED
-    assert exit_code(Breadth(limit=4), *expects_failure) == ExitCode.UNKNOWN
+    assert exit_code(ExploreOptions(), *expects_failure) == ExitCode.REGRESSED
+    assert exit_code(ExploreOptions(limit=4), *expects_failure) == ExitCode.UNKNOWN
 
 
 def test_interrupted_exploration_is_unknown() -> None:
@@ -216,18 +215,18 @@ def test_interrupted_exploration_is_unknown() -> None:
 def test_an_experiment_that_fails_without_faults_is_not_explored() -> None:
     overdraws = next(mutant for mutant in MUTANTS if str(mutant) == "two-phase-commit.overdraws")
     with installed(overdraws):
-        exploration = explore_file("two-phase-commit/explore-doubled", Breadth())
-    assert (exploration.baseline.verdict, exploration.tried) == ("fail", 0)
+        exploration = explore_file("two-phase-commit/explore-doubled", ExploreOptions())
+    assert (exploration.without_faults.verdict, exploration.tried) == ("fail", 0)
     assert exploration.exit_code == ExitCode.REGRESSED
 
 
 @pytest.mark.thorough
 def test_parallel_and_serial_results_agree() -> None:
-    experiment = load_file(find("two-phase-commit/explore"), catalogue(), ["system.broken=no-retry"])
-    serial = explore(experiment, 1, Breadth(limit=60), InlinePool())
-    parallel = explore(experiment, 1, Breadth(limit=60), Pool(try_schedule, workers=2))
+    experiment = load_file(find_experiment("two-phase-commit/explore"), catalogue(), ["system.broken=no-retry"])
+    serial = explore(experiment, SEED, ExploreOptions(limit=60), InlinePool())
+    parallel = explore(experiment, SEED, ExploreOptions(limit=60), Pool(try_schedule, workers=2))
     assert serial.counterexamples == parallel.counterexamples
-    assert (serial.passed, serial.sites.keys()) == (parallel.passed, parallel.sites.keys())
+    assert (serial.passed, serial.locations.keys()) == (parallel.passed, parallel.locations.keys())
 
 
 @pytest.mark.thorough

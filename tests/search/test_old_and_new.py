@@ -1,62 +1,72 @@
 """`chaosctl compare --command OLD --command NEW` exits with 1 exactly if the new program is worse.
 
-The results of a program are written as (failed checks, number of seeds by verdict). "broken" is a run error.
+Most tests write the document of the comparison by hand. In it, the verdict "broken" is a run error.
 """
 
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode
-from chaosctl.search.compare_document import exit_code, what_got_worse
-from chaosctl.search.variants import variants
+from chaosctl.search.compare_document import describe_regressions, exit_code
+from chaosctl.search.variants import list_variants
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
-PASSES = ((), {"pass": 4})
-FAILS = (("set-full",), {"fail": 4})
+class Results(NamedTuple):
+    """How one program did with four seeds."""
+
+    seeds_by_verdict: dict[str, int]
+    failed_checks: tuple[str, ...] = ()
 
 
-def document(*columns, rating=""):
-    """Return a comparison document. A column is (failed checks, verdict counts). `rating` rates the new program."""
-    column_documents = [
+PASSES = Results({"pass": 4})
+FAILS = Results({"fail": 4}, ("set-full",))
+
+
+def make_document(old, new, rating):
+    """Return the document of a comparison in which the new program's availability got this rating."""
+    columns = [
         {
-            "label": [{"key": "", "value": f"./{number}"}],
-            "violated": dict.fromkeys(violated, 1),
-            "verdicts": verdicts,
+            "label": [{"key": "", "value": name}],
+            "violated": dict.fromkeys(results.failed_checks, 1),
+            "verdicts": results.seeds_by_verdict,
             "died": {},
         }
-        for number, (violated, verdicts) in enumerate(columns)
+        for name, results in (("old", old), ("new", new))
     ]
-    values = [{"median": 1.0}, *({"median": 0.5, "difference": -0.5, "rating": rating} for _ in columns[1:])]
-    metric = {"metric": "availability", "phase": "all", "slice": [], "values": values}
-    return {"columns": column_documents, "metrics": [metric], "seeds": 4, "is_interrupted": False}
+    values = [{"median": 1.0}, {"median": 0.5, "difference": -0.5, "rating": rating}]
+    availability = {"metric": "availability", "phase": "all", "slice": [], "values": values}
+    return {"columns": columns, "metrics": [availability], "seeds": 4, "is_interrupted": False}
 
 
 @pytest.mark.parametrize(
     ("old", "new", "rating", "code"),
     [
-        (PASSES, PASSES, "", ExitCode.PASSED),
-        (PASSES, (("set-full",), {"fail": 1, "pass": 3}), "", ExitCode.REGRESSED),
-        (FAILS, FAILS, "", ExitCode.PASSED),  # Not a new failure.
-        (FAILS, PASSES, "", ExitCode.PASSED),  # Fixed.
-        (PASSES, PASSES, "worse", ExitCode.REGRESSED),
-        (PASSES, PASSES, "better", ExitCode.PASSED),
-        (PASSES, ((), {"pass": 3, "unknown": 1}), "", ExitCode.UNKNOWN),
-        (PASSES, ((), {"broken": 4}), "", ExitCode.RUN_ERROR),
-        (PASSES, (("set-full",), {"fail": 1, "broken": 3}), "", ExitCode.RUN_ERROR),
+        pytest.param(PASSES, PASSES, "", ExitCode.PASSED, id="no change"),
+        pytest.param(PASSES, Results({"fail": 1, "pass": 3}, ("set-full",)), "", ExitCode.REGRESSED, id="new failure"),
+        pytest.param(FAILS, FAILS, "", ExitCode.PASSED, id="old failure"),
+        pytest.param(FAILS, PASSES, "", ExitCode.PASSED, id="fixed"),
+        pytest.param(PASSES, PASSES, "worse", ExitCode.REGRESSED, id="lower availability"),
+        pytest.param(PASSES, PASSES, "better", ExitCode.PASSED, id="higher availability"),
+        pytest.param(PASSES, Results({"pass": 3, "unknown": 1}), "", ExitCode.UNKNOWN, id="unknown seed"),
+        pytest.param(PASSES, Results({"broken": 4}), "", ExitCode.RUN_ERROR, id="run error"),
+        pytest.param(
+            PASSES, Results({"fail": 1, "broken": 3}, ("set-full",)), "", ExitCode.RUN_ERROR, id="run error and failure"
+        ),
     ],
 )
 def test_new_failure_or_lower_availability_is_worse(old, new, rating, code):
-    comparison = document(old, new, rating=rating)
-    assert exit_code(comparison, what_got_worse(comparison)) == code
+    document = make_document(old, new, rating)
+    assert exit_code(document, describe_regressions(document)) == code
 
 
 def test_command_is_split_without_a_shell():
-    column = variants(["x.toml"], [], [], ["./new --name 'a b' $(rm)"])[0]
+    column = list_variants(["x.toml"], broken=[], varied=[], commands=["./new --name 'a b' $(rm)"])[0]
     assert column.overrides == ('system.command=["./new", "--name", "a b", "$(rm)"]',)
 
 

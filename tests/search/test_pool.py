@@ -1,6 +1,6 @@
 """A pool reports every job exactly once, and identifies jobs that crash their worker.
 
-`Pool(function).run(jobs)` yields (job, result) pairs in any order. The result is `Died` if the function raised
+`Pool(function).run(jobs)` yields (job, result) pairs in any order. The result is `JobFailure` if the function raised
 or its worker ended. The functions are in jobs.py, where workers can import them.
 """
 
@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from chaosctl.search.pool import Died, Pool
+from chaosctl.search.pool import JobFailure, Pool
 from tests.conftest import HANG_TIMEOUT_S
 from tests.search import jobs
 
@@ -24,50 +24,55 @@ def test_each_job_has_one_result():
 def test_crashing_jobs_are_identified():
     results = list(Pool(jobs.square_or_crash, workers=2).run(range(200)))
     assert len(results) == 200
-    deaths = {job: result.how for job, result in results if isinstance(result, Died)}
-    assert deaths == dict.fromkeys(jobs.CRASHING_JOBS, "its worker ended with status 3")
-    assert all(result == job * job for job, result in results if not isinstance(result, Died))
+    reasons = {job: result.reason for job, result in results if isinstance(result, JobFailure)}
+    assert reasons == dict.fromkeys(jobs.CRASHING_JOBS, "its worker ended with status 3")
+    assert all(result == job * job for job, result in results if not isinstance(result, JobFailure))
 
 
 def test_pool_ends_if_every_job_crashes():
     results = list(Pool(jobs.kill_worker, workers=2).run(range(5)))
-    assert sorted((job, result.how) for job, result in results) == [
+    assert sorted((job, result.reason) for job, result in results) == [
         (job, "its worker was ended by SIGKILL") for job in range(5)
     ]
 
 
 def test_exception_is_reported_with_its_line():
-    ((_job, died),) = Pool(jobs.fail, workers=1).run([1])
-    assert isinstance(died, Died)
-    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", died.how)
+    ((_job, failure),) = Pool(jobs.fail, workers=1).run([1])
+    assert isinstance(failure, JobFailure)
+    assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", failure.reason)
 
 
 def test_external_kill_blames_no_job():
-    seen, killed = [], set()
-    for number, worker in Pool(jobs.slow_worker_pid, workers=2).run(range(200)):
-        seen.append((number, worker))
-        if len(seen) in (20, 60) and worker not in killed:
-            killed.add(worker)
-            os.kill(worker, signal.SIGKILL)
-    assert sorted(number for number, _ in seen) == list(range(200))
-    assert not [worker for _, worker in seen if isinstance(worker, Died)]
+    job_count = 200
+    kill_after = (20, 60)  # Results.
+    pid_by_job = []
+    killed = set()
+
+    for job, pid in Pool(jobs.slow_worker_pid, workers=2).run(range(job_count)):
+        pid_by_job.append((job, pid))
+        if len(pid_by_job) in kill_after and pid not in killed:
+            killed.add(pid)
+            os.kill(pid, signal.SIGKILL)
+
     assert killed
+    assert sorted(job for job, _pid in pid_by_job) == list(range(job_count))
+    assert not any(isinstance(result, JobFailure) for _job, result in pid_by_job)
 
 
 def test_jobs_are_taken_lazily_and_close_ends_workers():
     numbers = count()
-    outcomes = Pool(jobs.worker_pid, workers=2).run(numbers)
-    workers = {next(outcomes)[1] for _ in range(20)}
-    outcomes.close()
+    finished_jobs = Pool(jobs.worker_pid, workers=2).run(numbers)
+    workers = {next(finished_jobs)[1] for _ in range(20)}
+    finished_jobs.close()
     assert next(numbers) < 500
     assert not [worker for worker in workers if is_alive(worker)]
 
 
 @pytest.mark.timeout(HANG_TIMEOUT_S)
 def test_close_does_not_wait_for_running_jobs():
-    outcomes = Pool(jobs.square_or_hang, workers=2).run([0, jobs.HANGING_JOB, jobs.HANGING_JOB])
-    assert next(outcomes) == (0, 0)
-    outcomes.close()
+    finished_jobs = Pool(jobs.square_or_hang, workers=2).run([0, jobs.HANGING_JOB, jobs.HANGING_JOB])
+    assert next(finished_jobs) == (0, 0)
+    finished_jobs.close()
 
 
 def test_environment_sets_the_hash_seed():
@@ -85,16 +90,16 @@ def test_workers_are_preloaded():
     assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
 
 
+@pytest.mark.timeout(HANG_TIMEOUT_S)
+def test_time_limit_stops_a_hanging_job():
+    results = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
+    assert results
+    assert jobs.HANGING_JOB not in results
+
+
 def is_alive(process: int) -> bool:
     try:
         os.kill(process, 0)
     except ProcessLookupError:
         return False
     return True
-
-
-@pytest.mark.timeout(HANG_TIMEOUT_S)
-def test_time_limit_stops_a_hanging_job():
-    done = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
-    assert done
-    assert jobs.HANGING_JOB not in done

@@ -6,69 +6,69 @@ import msgspec
 import pytest
 
 from chaosctl.errors import BadInput
-from chaosctl.history.folder import EVENTS, MESSAGES, RUN
+from chaosctl.history.folder import EVENTS_FILE, MESSAGES_FILE, RUN_FILE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.replay import replay
-from chaosctl.search.trial import Trial, keep_trial
+from chaosctl.search.seed_job import SeedJob, record_seed
 from tests.conftest import plan_of, text_of
 from tests.logs import read_log, write_log
 
 
 @pytest.fixture
-def recorded(tmp_path):
+def run_folder(tmp_path):
     """Return the folder of a short run."""
     return run_in_simulation(plan_of(text_of("paxos/own-value"), 5), tmp_path).folder
 
 
-def test_a_replay_is_identical(recorded):
-    outcome = replay(recorded)
-    assert (outcome.divergence, outcome.reasons) == (None, [])
+def test_a_replay_is_identical(run_folder):
+    result = replay(run_folder)
+    assert (result.divergence, result.reasons) == (None, [])
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["two-phase-commit/partition", "raft-election/leader-crash", "paxos/all-crash"])
 def test_a_replay_of_a_swarm_run_is_identical(name, tmp_path):
-    kept = keep_trial(Trial(text_of(name), 1, swarm=True), tmp_path)
-    assert replay(kept.folder).divergence is None
+    run = record_seed(SeedJob(text_of(name), 1, swarm=True), tmp_path)
+    assert replay(run.folder).divergence is None
 
 
-def test_a_changed_row_is_named_with_its_file_and_line(recorded):
-    changed = change_line(recorded / MESSAGES, 7, "id", "99")
-    divergence = replay(recorded).divergence
-    assert (divergence.file, divergence.line, divergence.recorded) == (MESSAGES, 7, changed)
+def test_a_changed_row_is_named_with_its_file_and_line(run_folder):
+    changed = change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
+    divergence = replay(run_folder).divergence
+    assert (divergence.file, divergence.line, divergence.recorded) == (MESSAGES_FILE, 7, changed)
     assert divergence.replayed != changed
 
 
-def test_earliest_divergence_is_reported(recorded):
-    change_line(recorded / EVENTS, 30, "node", '"n9"')
-    change_line(recorded / MESSAGES, 3, "id", "99")
-    assert replay(recorded).divergence.file == MESSAGES
+def test_earliest_divergence_is_reported(run_folder):
+    change_line(run_folder / EVENTS_FILE, 30, "node", '"n9"')
+    change_line(run_folder / MESSAGES_FILE, 3, "id", "99")
+    assert replay(run_folder).divergence.file == MESSAGES_FILE
 
 
-def test_a_truncated_recording_diverges_at_its_end(recorded):
-    lines = read_log(recorded / EVENTS).splitlines(keepends=True)
-    write_log(recorded / EVENTS, b"".join(lines[:-1]))
-    divergence = replay(recorded).divergence
+def test_a_truncated_recording_diverges_at_its_end(run_folder):
+    lines = read_log(run_folder / EVENTS_FILE).splitlines(keepends=True)
+    write_log(run_folder / EVENTS_FILE, b"".join(lines[:-1]))
+    divergence = replay(run_folder).divergence
     assert (divergence.line, divergence.recorded) == (len(lines), "nothing more")
 
 
-def test_version_change_is_reported(recorded):
-    change_line(recorded / MESSAGES, 7, "id", "99")
-    change_run_json(recorded, versions={"source": "0123", "trio": "0.1"}, complete=False)
-    reasons = replay(recorded).reasons
+def test_version_change_is_reported(run_folder):
+    change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
+    change_run_json(run_folder, versions={"source": "0123", "trio": "0.1"}, complete=False)
+    reasons = replay(run_folder).reasons
     assert [reason.partition(":")[0] for reason in reasons[:-1]] == ["chaosctl", "source", "python", "trio"]
     assert reasons[-1] == "the recorded run did not finish"
 
 
-def test_same_code_suggests_nondeterminism(recorded):
-    change_line(recorded / MESSAGES, 7, "id", "99")
-    assert "--check-determinism" in replay(recorded).reasons[0]
+def test_same_code_suggests_nondeterminism(run_folder):
+    change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
+    assert "--check-determinism" in replay(run_folder).reasons[0]
 
 
-def test_a_run_on_processes_is_refused(recorded):
-    change_run_json(recorded, runtime="processes")
+def test_a_run_on_processes_is_refused(run_folder):
+    change_run_json(run_folder, runtime="processes")
     with pytest.raises(BadInput, match="ran on processes"):
-        replay(recorded)
+        replay(run_folder)
 
 
 def test_a_folder_that_holds_no_run_is_refused(tmp_path):
@@ -76,10 +76,10 @@ def test_a_folder_that_holds_no_run_is_refused(tmp_path):
         replay(tmp_path)
 
 
-def test_a_replay_does_not_modify_the_recording(recorded):
-    before = {path: path.read_bytes() for path in recorded.rglob("*") if path.is_file()}
-    replay(recorded)
-    assert {path: path.read_bytes() for path in recorded.rglob("*") if path.is_file()} == before
+def test_a_replay_does_not_modify_the_recording(run_folder):
+    before = {path: path.read_bytes() for path in run_folder.rglob("*") if path.is_file()}
+    replay(run_folder)
+    assert {path: path.read_bytes() for path in run_folder.rglob("*") if path.is_file()} == before
 
 
 def change_line(path, number, key, value):
@@ -93,5 +93,5 @@ def change_line(path, number, key, value):
 
 
 def change_run_json(folder, **changes):
-    path = folder / RUN
+    path = folder / RUN_FILE
     path.write_text(json.dumps(json.loads(path.read_text()) | changes))

@@ -17,8 +17,8 @@ from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.findings import CheckResult, Findings, Verdict
-from chaosctl.search.shrink import Budget, Shrunk, shrink, write_file
+from chaosctl.history.findings import CheckResult, Verdict, VerdictDocument
+from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, shrink, write_file
 
 PLANTED = """
 name = "planted"
@@ -67,50 +67,61 @@ amount = "20ms"
 duration = "50ms"
 """
 
+PLANTED_SEED = 2
 
-def planted(*overrides: str) -> Experiment:
+REAL_SYSTEM = """
+name = "x"
+duration = "4s"
+system = { command = ["node"] }
+workload = { kind = "echo" }
+"""
+
+
+def load_planted(*overrides: str) -> Experiment:
     return load(PLANTED, catalogue(), overrides=overrides)
 
 
 @pytest.fixture(scope="module")
-def shrunk() -> Shrunk:
+def shrunk() -> ShrinkResult:
     """Shrink PLANTED with its own seed, once for all tests."""
-    return shrink(planted(), 2, Budget())
+    return shrink(load_planted(), PLANTED_SEED, Budget())
 
 
 @pytest.mark.thorough
-def test_irrelevant_faults_are_removed(shrunk: Shrunk) -> None:
+def test_irrelevant_faults_are_removed(shrunk: ShrinkResult) -> None:
     assert [fault.name for fault in shrunk.experiment.faults] == ["guilty"]
     assert len(shrunk.removed["faults"]) == 3
     assert len(shrunk.removed["links"]) == 1
 
 
 @pytest.mark.thorough
-def test_workload_and_nodes_are_reduced(shrunk: Shrunk) -> None:
+def test_workload_and_nodes_are_reduced(shrunk: ShrinkResult) -> None:
     minimal = shrunk.experiment
-    assert minimal.duration < planted().duration / 2
+    assert minimal.duration < load_planted().duration / 2
     assert minimal.workload.clients <= 2
     assert minimal.system.nodes == 3
     assert 1 <= len(minimal.workload.script) <= 3
 
 
 @pytest.mark.thorough
-def test_result_still_fails(shrunk: Shrunk, tmp_path: Path) -> None:
+def test_result_still_fails(shrunk: ShrinkResult, tmp_path: Path) -> None:
     reloaded = load_file(write_file(shrunk, tmp_path), catalogue())
-    assert reloaded.seed == 2
-    assert shrunk.violated == {"atomic-commit", "conservation"} == shrink(reloaded, 2, Budget(runs=1)).violated
+    assert reloaded.seed == PLANTED_SEED
+    assert (
+        shrunk.violated == {"atomic-commit", "conservation"} == shrink(reloaded, PLANTED_SEED, Budget(runs=1)).violated
+    )
 
 
 @pytest.mark.thorough
 def test_budget_stops_shrinking() -> None:
-    found = shrink(planted(), 2, Budget(runs=4))
-    assert (found.runs, found.is_cut_short) == (4, True)
-    assert len(found.experiment.faults) < 4
+    result = shrink(load_planted(), PLANTED_SEED, Budget(runs=4))
+    assert (result.runs, result.is_cut_short) == (4, True)
+    assert len(result.experiment.faults) < 4
 
 
 def test_a_run_that_does_not_fail_is_not_shrunk() -> None:
     with pytest.raises(BadInput, match="no check fails in simulation"):
-        shrink(planted("system.nodes=3", "duration=50ms", "faults=[]"), 1, Budget())
+        shrink(load_planted("system.nodes=3", "duration=50ms", "faults=[]"), 1, Budget())
 
 
 @pytest.mark.conformance
@@ -120,7 +131,9 @@ def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
     run = CliRunner().invoke(app, ["run", "--simulate", "--quiet", str(file), "--results", str(tmp_path)])
     assert run.exit_code == 1
     command = ["shrink", "planted", "--tries", "20", "--results", str(tmp_path), "--json"]
+
     result = CliRunner().invoke(app, command)
+
     assert result.exit_code == 0, result.output
     document = json.loads(result.stdout)
     assert document["violates"] == ["atomic-commit", "conservation"]
@@ -128,16 +141,18 @@ def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
 
 
 def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
+    """The system fails whenever it runs for at least 1 s, and otherwise in every fourth run."""
     runs = count()
 
     def run(plan, _results):
         is_flaky_failure = next(runs) % 4 == 0
         valid = "fail" if plan.experiment.duration >= 1 or is_flaky_failure else "pass"
-        verdict = Findings(verdict=valid, checks={"echo": CheckResult(Verdict(valid), "wrong")}, why="wrong")
+        verdict = VerdictDocument(verdict=valid, checks={"echo": CheckResult(Verdict(valid), "wrong")}, why="wrong")
         return SimpleNamespace(interrupted=False, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.shrink.run_slow_enough", run)
-    text = 'name = "x"\nduration = "4s"\nsystem = { command = ["node"] }\nworkload = { kind = "echo" }\n'
-    minimal = shrink(load(text, catalogue()), 1, Budget())
+
+    minimal = shrink(load(REAL_SYSTEM, catalogue()), 1, Budget())
+
     assert 1 <= minimal.experiment.duration < 2
-    assert minimal.confirmed == 5
+    assert minimal.confirmed == CONFIRMATION_RUNS

@@ -13,15 +13,17 @@ from chaosctl.errors import ExitCode
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
 from chaosctl.search.pool import Pool
-from chaosctl.search.sweep import Search, as_document, sweep
-from chaosctl.search.trial import Trial, run_trial
+from chaosctl.search.seed_job import SeedJob, run_seed
+from chaosctl.search.sweep import SweepOptions, as_document, sweep
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS
 
 SOAK = Path(__file__).parent.parent / "soak"
 SOAK_FILES = sorted(SOAK.glob("*.toml"))
 
-SEEDS, MIN_HITS = (100, 2) if IS_FULL else (5, 1)
-"""The number of seeds, and the effective faults and lost messages that the median seed must have."""
+SEED_COUNT = 100 if IS_FULL else 5
+
+MIN_HITS = 2 if IS_FULL else 1
+"""The effective faults, and the lost messages, that the median seed must have."""
 
 LOW_RATE = ["workload.rate=20"]
 """A load for patterns whose seeds take long at their files' own rate."""
@@ -52,14 +54,15 @@ def test_every_pattern_declares_rare_events(name):
 @pytest.mark.parametrize("path", SOAK_FILES, ids=lambda path: path.stem)
 def test_correct_pattern_survives_a_swarm(path, tmp_path):
     experiment = load_file(path, catalogue(), [] if path.stem in FAST_PATTERNS else LOW_RATE)
-    workers = Pool(run_trial, workers=1)
-    done = sweep(experiment, Search(count=SEEDS, swarm=True), workers, tmp_path, lambda _done: None)
-    document = as_document(done, {})
+    workers = Pool(run_seed, workers=1)
+    state = sweep(experiment, SweepOptions(count=SEED_COUNT, swarm=True), workers, tmp_path, lambda _state: None)
+
+    document = as_document(state, {})
     problems = {key: document[key] for key in ("groups", "unknown_reasons", "died", "broken")}
     if IS_FULL:
-        assert done.exit_code is ExitCode.PASSED, problems
+        assert state.exit_code is ExitCode.PASSED, problems
     assert not any(problems[key] for key in ("groups", "died", "broken")), problems
-    assert document["passed"] >= 0.8 * SEEDS, problems
+    assert document["passed"] >= 0.8 * SEED_COUNT, problems
     assert document["medians"]["hit"] >= MIN_HITS
     assert document["medians"]["lost"] >= MIN_HITS
 
@@ -83,4 +86,4 @@ def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
     """Random faults rarely expose log-after-send (1 seed in 200), promise-unsynced and half-quorum."""
     experiment = load_file(SOAK / f"{pattern}.toml", catalogue(), [f'system.broken="{broken}"'])
     text = dump(experiment)
-    assert any(run_trial(Trial(text, seed, swarm=True)).verdict == "fail" for seed in range(20))
+    assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in range(20))

@@ -5,7 +5,7 @@ A sample maps each seed to the value of a metric. Two samples are paired by seed
 
 import pytest
 
-from chaosctl.node.seeds import stream
+from chaosctl.node.seeds import random_stream
 from chaosctl.search.statistics import (
     bootstrap_interval,
     failure_rate_interval,
@@ -13,10 +13,13 @@ from chaosctl.search.statistics import (
     signed_rank_p_value,
 )
 
+REPETITIONS = 40
+"""How many pairs of samples the tests of an interval draw."""
 
-def samples(seed, difference):
+
+def draw_samples(seed, difference):
     """Return two samples of 20 seeds with shared noise, whose medians differ by `difference`."""
-    random = stream(seed, "test")
+    random = random_stream(seed, "test")
     shared = {number: random.gauss(0, 5) for number in range(20)}
     first = {number: 100 + noise + random.gauss(0, 1) for number, noise in shared.items()}
     second = {number: 100 + difference + noise + random.gauss(0, 1) for number, noise in shared.items()}
@@ -25,19 +28,19 @@ def samples(seed, difference):
 
 @pytest.mark.parametrize("difference", [0, 8])
 def test_interval_covers_the_true_difference(difference):
-    intervals = [bootstrap_interval(*samples(seed, difference)) for seed in range(40)]
+    intervals = [bootstrap_interval(*draw_samples(seed, difference)) for seed in range(REPETITIONS)]
     covered = sum(low <= difference <= high for low, high in intervals)
-    assert 34 <= covered <= 40
+    assert covered >= 0.85 * REPETITIONS  # 95 % on average.
 
 
 def test_interval_excludes_zero_for_a_real_difference():
-    intervals = [bootstrap_interval(*samples(seed, 8)) for seed in range(40)]
+    intervals = [bootstrap_interval(*draw_samples(seed, 8)) for seed in range(REPETITIONS)]
     above_zero = sum(low > 0 for low, _high in intervals)
-    assert above_zero >= 30
+    assert above_zero >= 0.75 * REPETITIONS
 
 
 def test_interval_is_repeatable():
-    assert bootstrap_interval(*samples(1, 3)) == bootstrap_interval(*samples(1, 3))
+    assert bootstrap_interval(*draw_samples(1, 3)) == bootstrap_interval(*draw_samples(1, 3))
     assert bootstrap_interval(dict.fromkeys(range(9), 2.0), dict.fromkeys(range(9), 5.0)) == (3.0, 3.0)
 
 

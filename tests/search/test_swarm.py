@@ -1,6 +1,6 @@
 """Each seed of a swarm draws its own valid faults and option values.
 
-`swarmed(experiment, seed)` keeps some of the faults of an experiment, and varies their times, targets and strengths.
+`draw_experiment` keeps some of the faults of an experiment, and varies their times, targets and strengths.
 """
 
 from functools import cache
@@ -14,8 +14,9 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.swarm import swarmed
-from chaosctl.search.trial import Trial, plan_of, run_trial
+from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
+from chaosctl.search.swarm import draw_experiment
+from chaosctl.units import NS_PER_MS
 from tests.conftest import EXPERIMENTS, IS_FULL
 
 SOAK = Path(__file__).parent.parent / "soak"
@@ -47,14 +48,14 @@ EXPERIMENT = NO_FAULTS + INEFFECTIVE_LOSS + LEADER_CRASH
 
 
 @cache
-def soak(pattern):
+def load_soak(pattern):
     """Return the soak experiment of a pattern, which lists many kinds of faults."""
     return load_file(SOAK / f"{pattern}.toml", catalogue())
 
 
 def draw_schedules(pattern, seeds=50):
     """Return one list of faults per seed, drawn from the soak experiment of a pattern."""
-    return [swarmed(soak(pattern), seed).faults for seed in range(seeds)]
+    return [draw_experiment(load_soak(pattern), seed).faults for seed in range(seeds)]
 
 
 def draw_faults(pattern, kind):
@@ -69,7 +70,7 @@ def test_drawn_experiment_round_trips():
     if not IS_FULL:
         shipped = shipped[::10]
     for seed, path in enumerate([*shipped, *SOAK.glob("*.toml")]):
-        drawn = swarmed(load_file(path, catalogue()), seed)
+        drawn = draw_experiment(load_file(path, catalogue()), seed)
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
 
 
@@ -84,12 +85,13 @@ def test_seeds_draw_different_subsets_of_the_faults():
 def test_seeds_draw_different_times_and_strengths():
     losses = draw_faults("raft-election", "loss")
     assert len({loss.at for loss in losses}) == len(losses)
+    # Between the file's first fault and 80 % of its duration.
     assert all(0.6 <= loss.at.low <= 1.21 for loss in losses)
 
     probabilities = [loss.probability for loss in losses if loss.probability < 1]
     assert probabilities
     assert len(set(probabilities)) == len(probabilities)
-    assert all(0.15 <= probability <= 0.3 for probability in probabilities)
+    assert all(0.15 <= probability <= 0.3 for probability in probabilities)  # The file's, or down to half.
 
 
 def test_some_link_faults_are_narrowed():
@@ -107,7 +109,7 @@ def test_explicit_endpoints_are_kept():
     system = { pattern = "raft-election", nodes = 3 }
     faults = [{ kind = "loss", from = "n1", to = "n2", probability = 0.5, at = "1s", duration = "500ms" }]
     """
-    drawn = [swarmed(load(text, catalogue()), seed).faults[0] for seed in range(20)]
+    drawn = [draw_experiment(load(text, catalogue()), seed).faults[0] for seed in range(20)]
     assert {(fault.source, fault.dest) for fault in drawn} == {("n1", "n2")}
     assert len({fault.message for fault in drawn}) > 2
 
@@ -143,12 +145,13 @@ count = 3
 restart_after = "1s"
 """
     experiment = load(NO_FAULTS + repeated_crash, catalogue())
-    crashes = [swarmed(experiment, seed).faults[0] for seed in range(100)]
-    assert 30 < sum(crash.every.low > crash.restart_after.low for crash in crashes) < 70
+    crashes = [draw_experiment(experiment, seed).faults[0] for seed in range(100)]
+    waiting = sum(crash.every.low > crash.restart_after.low for crash in crashes)
+    assert 0.3 < waiting / len(crashes) < 0.7
 
 
 def test_a_seed_draws_the_same_each_time():
-    assert swarmed(soak("paxos"), 7) == swarmed(soak("paxos"), 7)
+    assert draw_experiment(load_soak("paxos"), 7) == draw_experiment(load_soak("paxos"), 7)
 
 
 CHOICES = """
@@ -161,7 +164,7 @@ CHOICES = """
 def test_overrides_beat_swarm_choices():
     def chosen(*overrides):
         experiment = load(EXPERIMENT + CHOICES, catalogue(), overrides=overrides)
-        systems = [swarmed(experiment, seed).system for seed in range(30)]
+        systems = [draw_experiment(experiment, seed).system for seed in range(30)]
         return {(system.nodes, system.options.get("pre_vote")) for system in systems}
 
     assert chosen() == {(3, True), (3, False), (5, True), (5, False)}
@@ -169,8 +172,9 @@ def test_overrides_beat_swarm_choices():
 
 
 def test_invalid_choice_is_refused_early():
+    misspelt = '[swarm]\n"system.options.prevote" = [true, false]\n'
     with pytest.raises(BadInput) as refused:
-        load(EXPERIMENT + CHOICES.replace("pre_vote", "prevote"), catalogue())
+        load(EXPERIMENT + misspelt, catalogue())
     message = str(refused.value)
     assert 'unknown option "prevote". Did you mean "pre_vote"?' in message
     assert '"system.options.prevote" = [true, false]' in message
@@ -184,7 +188,7 @@ def test_incompatible_choices_are_not_combined():
 "system.options.pre_vote" = [true, false]
 """
     experiment = load(EXPERIMENT + choices, catalogue())
-    drawn = [swarmed(experiment, seed).system.options for seed in range(40)]
+    drawn = [draw_experiment(experiment, seed).system.options for seed in range(40)]
     chosen = {(options["election_timeout_min"], options.get("election_timeout_max")) for options in drawn}
     assert chosen == {(0.1, 0.15), (0.1, 0.2), (0.19, 0.2), (0.19, None)}
     assert {options["pre_vote"] for options in drawn if options["election_timeout_min"] == 0.19} == {True, False}
@@ -208,7 +212,7 @@ def test_unsupported_key_is_refused(line, message):
 
 def test_faults_active_from_the_start_stay():
     for seed in range(20):
-        assert swarmed(soak("paxos"), seed).faults[0].name == "lossy"
+        assert draw_experiment(load_soak("paxos"), seed).faults[0].name == "lossy"
 
 
 def test_dropped_predecessor_gives_a_start_time():
@@ -231,20 +235,20 @@ target = "n2"
 after = "first"
 duration = "100ms"
 """
-    drawn = [swarmed(load(text, catalogue()), seed).faults for seed in range(30)]
-    alone = [faults[0] for faults in drawn if len(faults) == 1 and faults[0].name == "second"]
-    both = [faults[1] for faults in drawn if len(faults) == 2]
-    assert {fault.after for fault in alone} == {None}
-    assert all(0.5 <= fault.at.low <= 1.6 for fault in alone)
-    assert {fault.after for fault in both} == {"first"}
+    schedules = [draw_experiment(load(text, catalogue()), seed).faults for seed in range(30)]
+    second_alone = [faults[0] for faults in schedules if len(faults) == 1 and faults[0].name == "second"]
+    second_after_first = [faults[1] for faults in schedules if len(faults) == 2]
+    assert {fault.after for fault in second_alone} == {None}
+    assert all(0.5 <= fault.at.low <= 1.6 for fault in second_alone)
+    assert {fault.after for fault in second_after_first} == {"first"}
 
 
 @pytest.mark.thorough
 def test_only_swarms_ignore_ineffective_faults():
-    assert "had no effect" in run_trial(Trial(EXPERIMENT, 1)).why
-    swarm = run_trial(Trial(EXPERIMENT, 1, swarm=True))
-    assert (swarm.verdict, swarm.hit) == ("pass", 1)
-    assert run_trial(Trial(NO_FAULTS + INEFFECTIVE_LOSS, 1, swarm=True)).verdict == "unknown"
+    assert "had no effect" in run_seed(SeedJob(EXPERIMENT, 1)).why
+    swarm = run_seed(SeedJob(EXPERIMENT, 1, swarm=True))
+    assert (swarm.verdict, swarm.effective_faults) == ("pass", 1)
+    assert run_seed(SeedJob(NO_FAULTS + INEFFECTIVE_LOSS, 1, swarm=True)).verdict == "unknown"
 
 
 def test_some_crashes_wait_for_a_point():
@@ -262,9 +266,9 @@ at = "500ms"
 when = { point = "*", nth = 3 }
 restart_after = "100ms"
 """
-    recording = run_in_simulation(plan_of(Trial(NO_FAULTS + crash_at_point, 1)), None).recording
+    recording = run_in_simulation(plan_of(SeedJob(NO_FAULTS + crash_at_point, 1)), None).recording
     assert [row.phase for row in recording.faults] == ["armed", "applied", "healed"]
     reached = [row for row in recording.events if row.event == "point_reached"]
     assert [row.node for row in reached] == ["n2"]
-    earliest_ns = 500_000_000  # The fault's `at`.
+    earliest_ns = 500 * NS_PER_MS  # The fault's `at`.
     assert reached[0].time > earliest_ns

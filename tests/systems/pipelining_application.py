@@ -1,7 +1,7 @@
-"""An API that sends four requests to a bank in one write, and ignores errors. Usage: api PORT | bank PORT.
+"""An API that sends four requests to a bank in one write, for test_labels.py. Usage: api PORT | bank PORT.
 
-The first request lacks the ID of the order, as a poll would. With OUTSIDER=PORT, the API also keeps connections that
-chaosctl cannot label.
+The API ignores errors. Its first request lacks the ID of the order, as a poll would. With OUTSIDER=PORT, it also keeps
+connections that chaosctl cannot label.
 """
 
 import os
@@ -13,8 +13,10 @@ from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+TLS_CLIENT_HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"
+
 ROLE = sys.argv[1]
-BANK = ("127.0.0.1", int(os.environ["BANK_PORT"]))
+BANK_ADDRESS = ("127.0.0.1", int(os.environ["BANK_PORT"]))
 
 
 def insert(table, row):
@@ -23,7 +25,7 @@ def insert(table, row):
         file.write(f"{row}\n")
 
 
-def post(path, body):
+def encode_post(path, body):
     return f"POST {path} HTTP/1.1\r\nHost: bank\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
@@ -36,17 +38,23 @@ def connect_to_unix_socket():
 @cache
 def keep_unlabelled_connections(port):
     """Open one connection that looks like TLS, and two that bypass the proxy. The cache keeps them open."""
-    encrypted = socket.create_connection(BANK)
-    encrypted.sendall(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03")
-    return encrypted, socket.create_connection(("127.0.0.1", port)), connect_to_unix_socket()
+    encrypted = socket.create_connection(BANK_ADDRESS)
+    encrypted.sendall(TLS_CLIENT_HELLO)
+    outsider = socket.create_connection(("127.0.0.1", port))
+    return encrypted, outsider, connect_to_unix_socket()
 
 
-def order(key):
-    insert("orders", key)
+def place_order(order_id):
+    insert("orders", order_id)
     if "OUTSIDER" in os.environ:
         keep_unlabelled_connections(int(os.environ["OUTSIDER"]))
-    requests = [post("/pay", "poll"), post("/reserve", f"{key} 1"), post("/pay", f"{key} 2"), post("/pay", f"{key} 3")]
-    with suppress(OSError), socket.create_connection(BANK) as bank:
+    requests = [
+        encode_post("/pay", "poll"),
+        encode_post("/reserve", f"{order_id} 1"),
+        encode_post("/pay", f"{order_id} 2"),
+        encode_post("/pay", f"{order_id} 3"),
+    ]
+    with suppress(OSError), socket.create_connection(BANK_ADDRESS) as bank:
         bank.sendall(b"".join(requests))
         bank.shutdown(socket.SHUT_WR)
         bank.makefile().read()
@@ -61,16 +69,21 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         if ROLE == "api":
-            order(self.path[1:])
+            place_order(self.path[1:])
         else:
             insert("received", self.rfile.read(int(self.headers["Content-Length"])).decode())
         self.do_GET()
 
 
+def accept_and_keep_connections(listener):
+    connections = []
+    while True:
+        connections.append(listener.accept())
+
+
 Path("orders").touch()
 if ROLE == "bank":
     listener = socket.create_server("bank.socket", family=socket.AF_UNIX)
-    # Accepts for ever. The list keeps the connections open.
-    threading.Thread(target=lambda: list(iter(listener.accept, None)), daemon=True).start()
-    own_connection = connect_to_unix_socket()
+    threading.Thread(target=accept_and_keep_connections, args=(listener,), daemon=True).start()
+    own_connection = connect_to_unix_socket()  # A program that talks to itself bypasses nothing.
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()

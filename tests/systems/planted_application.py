@@ -25,10 +25,16 @@ from pathlib import Path
 
 BUG = os.environ.get("BUG")
 ROLE = sys.argv[1]
+TABLES = ("orders", "handled", "payments", "refunds", "errors")
+REFUND_EVERY = 4
+TLS_LOOKALIKE = b"\x16\x03\x01\x00\x10" + bytes(12) + b"\r\n\r\n"
+POLL_S = 0.02
+RETRY_S = 0.1
+HANG_S = 3600
 CHARGES_AGAIN = ROLE == "bank" and BUG in ("twice", "twice-at-times", "slow-race")
 
 
-def rows(table):
+def read_table(table):
     return Path(table).read_text().split()
 
 
@@ -38,22 +44,27 @@ def insert(table, value):
 
 
 class Handler(BaseHTTPRequestHandler):
+    """Both the API, which takes orders, and the bank, which takes payments and refunds."""
+
     def do_GET(self):
-        backlog = len(rows("orders")) - len(rows("handled"))
-        self.answer({"payments": [{"order": row} for row in rows("payments")], "backlog": backlog})
+        backlog = len(read_table("orders")) - len(read_table("handled"))
+        self.answer({"payments": [{"order": row} for row in read_table("payments")], "backlog": backlog})
 
     def do_POST(self):
-        table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", Path(self.path).name)
-        if key not in rows(table) or CHARGES_AGAIN:
+        if ROLE == "api":
+            table, key = "orders", f"o-{self.path[1:]}"
+        else:
+            table, key = "payments", Path(self.path).name
+        if key not in read_table(table) or CHARGES_AGAIN:
             insert(table, key)
         if (ROLE, BUG) == ("api", "slow-race"):
             time.sleep(1)
-            if key not in rows("payments"):
+            if key not in read_table("payments"):
                 pay(key)
         self.answer({"order": key})
 
     def do_DELETE(self):
-        if self.path[1:] not in rows("refunds") or BUG == "refunds-twice":
+        if self.path[1:] not in read_table("refunds") or BUG == "refunds-twice":
             insert("refunds", self.path[1:])
         self.answer({})
 
@@ -65,50 +76,74 @@ class Handler(BaseHTTPRequestHandler):
 
 def pay(order):
     """Pay an order, and refund it if it is its turn. The result is true if the worker may move on."""
-    is_refunded = "REFUNDS" in os.environ and len(rows("handled")) % 4 == 3
-    return ask_bank("POST", order) and (not is_refunded or ask_bank("DELETE", order))
+    order_number = len(read_table("handled")) + 1
+    needs_refund = "REFUNDS" in os.environ and order_number % REFUND_EVERY == 0
+    if not ask_bank("POST", order):
+        return False
+    return ask_bank("DELETE", order) if needs_refund else True
 
 
 def ask_bank(method, order):
     """Send one request. The result is true if the bank answered, or if a bug hides the error."""
     if BUG == "exits":
         sys.exit("cannot pay")
+    bank_address = ("127.0.0.1", int(os.environ["BANK_PORT"]))
     try:
         if BUG == "unreadable":
-            with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
-                bank.sendall(b"\x16\x03\x01\x00\x10" + bytes(12) + b"\r\n\r\n")  # Like the start of TLS.
+            with socket.create_connection(bank_address) as bank:
+                bank.sendall(TLS_LOOKALIKE)
                 bank.recv(1)
-        with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
-            folder = "/" + "/".join("x" * (len(rows("handled")) + 1)) if BUG == "new-paths" else ""
+        with socket.create_connection(bank_address) as bank:
+            folder = "/x" * (len(read_table("handled")) + 1) if BUG == "new-paths" else ""
             bank.sendall(f"{method} {folder}/{order} HTTP/1.0\r\n\r\n".encode())
-            return bank.makefile().read()
+            return bool(bank.makefile().read())
     except OSError:
-        time.sleep(3600 if BUG == "stuck" else 0.1)
-        if BUG == "twice-at-times" and not rows("errors"):
-            insert("errors", order)
-            pay(order)
-        return BUG == "drops" or (BUG == "late" and put_off(order))
+        return handle_bank_error(order)
 
 
-def put_off(order):
+def handle_bank_error(order):
+    """Wait for the next try. Return whether a bug skips the order instead."""
+    time.sleep(HANG_S if BUG == "stuck" else RETRY_S)
+    if BUG == "twice-at-times" and not read_table("errors"):
+        insert("errors", order)
+        pay(order)
+    if BUG == "late":
+        return postpone(order)
+    return BUG == "drops"
+
+
+def postpone(order):
     """Skip the first order with an error, and pay it at later errors. Return whether `order` is skipped."""
     insert("errors", order)
-    first, *later = rows("errors")
+    first, *later = read_table("errors")
     if later:
         pay(first)
     return not later
 
 
+def migrate():
+    for table in TABLES:
+        Path(table).write_text("")
+
+
+def work():
+    """Pay the orders one after the other. With slow-race, the API has paid them."""
+    with socket.create_server(("127.0.0.1", 0)):  # Shows chaosctl that the worker has started.
+        while True:
+            waiting = read_table("orders")[len(read_table("handled")) :]
+            if waiting and (BUG == "slow-race" or pay(waiting[0])):
+                insert("handled", waiting[0])
+            time.sleep(POLL_S)
+
+
+def serve(port):
+    server_class = ThreadingHTTPServer if (ROLE, BUG) == ("api", "slow-race") else HTTPServer
+    server_class(("127.0.0.1", port), Handler).serve_forever()
+
+
 if ROLE == "migrate":
-    for name in ("orders", "handled", "payments", "refunds", "errors"):
-        Path(name).write_text("")
+    migrate()
 elif ROLE == "worker":
-    connection = socket.create_server(("127.0.0.1", 0))  # Shows chaosctl that the worker has started.
-    while True:
-        waiting = rows("orders")[len(rows("handled")) :]
-        if waiting and (BUG == "slow-race" or pay(waiting[0])):
-            insert("handled", waiting[0])
-        time.sleep(0.02)
+    work()
 else:
-    server = ThreadingHTTPServer if (ROLE, BUG) == ("api", "slow-race") else HTTPServer
-    server(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()
+    serve(int(sys.argv[2]))

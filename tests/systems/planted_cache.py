@@ -1,6 +1,9 @@
-"""An API with a sign-up and a login. Usage: PORT. Keys are in Redis, and payments in a file.
+"""A small API with a sign-up and a login, for test_application.py. Its only argument is its port.
 
-With BUG=stale, each replica keeps what it has written. With BUG=twice, it pays twice.
+It keeps keys in Redis, and payments in a file. The environment variable BUG plants one of these:
+
+    stale   Each replica answers reads from a cache of its own writes.
+    twice   Each payment is recorded twice.
 """
 
 import json
@@ -12,31 +15,34 @@ from pathlib import Path
 import redis
 
 BUG = os.environ.get("BUG")
-USER, PAID = Path("user"), Path("paid")
+VALID_TOKEN = "sesame"  # noqa: S105 - it protects nothing.
+USER_FILE = Path("user")
+PAYMENTS_FILE = Path("paid")
+
 store = redis.Redis(port=int(os.environ.get("STORE", "0")), retry=None)
 cache = {}
 
 
-def handle(path, login):
-    """Return the status and body of the response. `login` is the token that the client sent."""
+def handle(path, token):
+    """Return the status and body of the response."""
     match path.strip("/").split("/"):
-        case ["users"]:
-            USER.touch(exist_ok=False)
-            PAID.touch()
-        case ["login"] if USER.exists():
-            return 200, "sesame"
-        case _ if login != "sesame":
+        case ["users"]:  # The sign-up, which must happen only once.
+            USER_FILE.touch(exist_ok=False)
+            PAYMENTS_FILE.touch()
+        case ["login"] if USER_FILE.exists():
+            return 200, VALID_TOKEN
+        case _ if token != VALID_TOKEN:
             return 401, None
         case ["pay", key]:
-            with PAID.open("a") as file:
+            with PAYMENTS_FILE.open("a") as file:
                 file.write(f"{key}\n" * (2 if BUG == "twice" else 1))
         case ["paid"]:
-            return 200, PAID.read_text().split()
+            return 200, PAYMENTS_FILE.read_text().split()
         case ["keys", key, value]:
             store.set(key, value)
             cache[key] = value
         case ["keys", key]:
-            value = (BUG == "stale" and cache.get(key)) or store.get(key)
+            value = cache[key] if BUG == "stale" and key in cache else store.get(key)
             return (200, int(value)) if value else (404, None)
         case [name] if name:
             return 404, None

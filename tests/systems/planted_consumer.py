@@ -1,6 +1,7 @@
-"""An API publishes to RabbitMQ, and a worker stores in MariaDB. Usage: migrate | api PORT | worker.
+"""Payments through a queue, for test_application.py. Usage: migrate | api PORT | worker.
 
-The worker exits at any error. With BUG=ack-first, it has acknowledged its message by then.
+The API publishes each payment to RabbitMQ, and the worker stores it in MariaDB. The worker exits at any error, so that
+RabbitMQ delivers the message again. With BUG=ack-first, it has acknowledged the message by then, which loses it.
 """
 
 import os
@@ -11,18 +12,18 @@ import amqp
 import pymysql
 
 
-def execute(*statement):
+def execute_sql(*statement):
     with pymysql.connect(port=int(os.environ["DB"]), user="app", database="app", ssl_disabled=True) as db:
         db.cursor().execute(*statement)
         db.commit()
 
 
-def handle(message):
-    is_early = os.environ.get("BUG") == "ack-first"
-    if is_early:
+def store_payment(message):
+    acks_first = os.environ.get("BUG") == "ack-first"
+    if acks_first:
         message.channel.basic_ack(message.delivery_tag)
-    execute("INSERT IGNORE INTO payments VALUES (%s)", [message.body])
-    if not is_early:
+    execute_sql("INSERT IGNORE INTO payments VALUES (%s)", [message.body])
+    if not acks_first:
         message.channel.basic_ack(message.delivery_tag)
 
 
@@ -37,14 +38,23 @@ class Handler(BaseHTTPRequestHandler):
         self.do_GET()
 
 
-if sys.argv[1] == "api":
-    HTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()
-with amqp.Connection(os.environ["BROKER"]) as connection:
-    channel = connection.channel()
-    if sys.argv[1] == "migrate":
-        channel.queue_declare("payments", durable=True, auto_delete=False)
-        execute("CREATE TABLE payments (id char(36) PRIMARY KEY)")
-    else:
-        channel.basic_consume("payments", callback=handle)
+def migrate():
+    with amqp.Connection(os.environ["BROKER"]) as broker:
+        broker.channel().queue_declare("payments", durable=True, auto_delete=False)
+    execute_sql("CREATE TABLE payments (id char(36) PRIMARY KEY)")
+
+
+def work():
+    with amqp.Connection(os.environ["BROKER"]) as broker:
+        broker.channel().basic_consume("payments", callback=store_payment)
         while True:
-            connection.drain_events()
+            broker.drain_events()
+
+
+match sys.argv[1:]:
+    case ["migrate"]:
+        migrate()
+    case ["worker"]:
+        work()
+    case ["api", port]:
+        HTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()

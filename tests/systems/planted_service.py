@@ -1,4 +1,6 @@
-"""A store, counter, queue and lock whose first node does all the work. Arguments: LISTEN NUMBER MEMBERS DATA BUG.
+"""A store, counter, queue and lock whose first node does all the work, for test_default_plan.py.
+
+Its arguments are LISTEN NODE_NUMBER MEMBERS DATA_FOLDER BUG.
 
 A request is a path, such as /write/KEY/VALUE. The other nodes forward it to the first. BUG plants one of these:
 
@@ -18,61 +20,82 @@ from contextlib import closing, nullcontext
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import NamedTuple
 
-LISTEN, NUMBER, MEMBERS, DATA, BUG = sys.argv[1:]
+LISTEN, NODE_NUMBER, MEMBERS, DATA_FOLDER, BUG = sys.argv[1:]
 RACE_WINDOW_S = 0.001
 LATE_SYNC_S = 0.05
-LOG = Path(DATA, "log")
+LOG_FILE = Path(DATA_FOLDER, "log")
+
+
+class Decision(NamedTuple):
+    """The response to a request, and the changes that it makes to the state."""
+
+    status: int = 200
+    answer: object = None
+    changes: dict | None = None
+
+
+def recover_state():
+    """Return the state after all changes in the log."""
+    state = {"total": 0, "queue": [], "owner": None, "token": 0}
+    if LOG_FILE.exists():
+        *complete_lines, _rest = LOG_FILE.read_text().split("\n")  # A crash may have cut off the last line.
+        for line in complete_lines:
+            state.update(json.loads(line))
+    if BUG == "forgets-owner":
+        state["owner"] = None
+    return state
+
+
+state = recover_state()
 mutex = threading.Lock()
 breaker = threading.Event()
-state = {"total": 0, "queue": [], "owner": None, "token": 0}
-if LOG.exists():
-    for line in LOG.read_text().split("\n")[:-1]:  # A crash may have cut off the last line.
-        state.update(json.loads(line))
-if BUG == "forgets-owner":
-    state["owner"] = None
 
 
-def log(changes):
-    with LOG.open("a") as file:
+def write_to_log(changes):
+    with LOG_FILE.open("a") as file:
         print(json.dumps(changes), file=file, flush=True)
         os.fsync(file)
 
 
 def decide(words):
-    """Return the status, the answer and the changes."""
+    """Decide about a request, given the words of its path. The state stays as it is."""
     match words:
         case ["read", key] if key in state:
-            result = 200, state[key], {}
+            decision = Decision(answer=state[key])
         case ["write", key, value]:
-            result = 200, None, {key: int(value)}
+            decision = Decision(changes={key: int(value)})
         case ["cas", key, old, new] if state.get(key) == int(old):
-            result = 200, None, {key: int(new)}
+            decision = Decision(changes={key: int(new)})
         case ["add", delta]:
-            result = 200, None, {"total": state["total"] + int(delta)}
+            decision = Decision(changes={"total": state["total"] + int(delta)})
         case ["enqueue", value]:
-            result = 200, None, {"queue": [*state["queue"], int(value)]}
+            decision = Decision(changes={"queue": [*state["queue"], int(value)]})
         case ["dequeue"] if state["queue"]:
-            result = 200, state["queue"][0], {"queue": state["queue"][1:]}
+            decision = Decision(answer=state["queue"][0], changes={"queue": state["queue"][1:]})
         case ["acquire", owner] if not state["owner"]:
-            result = 200, state["token"] + 1, {"owner": owner, "token": state["token"] + 1}
+            token = state["token"] + 1
+            decision = Decision(answer=token, changes={"owner": owner, "token": token})
         case ["release", owner] if state["owner"] == owner:
-            result = 200, None, {"owner": None}
+            decision = Decision(changes={"owner": None})
+        case ["read" | "dequeue", *_]:
+            decision = Decision(status=404)
         case _:
-            result = 404 if words[0] in ("read", "dequeue") else 409, None, {}
-    return result
+            decision = Decision(status=409)
+    return decision
 
 
-def work(path):
+def serve_locally(path):
     """Serve a request on the first node. Return the status and the answer."""
     with nullcontext() if BUG == "no-mutex" else mutex:
         status, answer, changes = decide(path.split("/")[1:])
         if changes and BUG == "early-answer":
-            threading.Timer(LATE_SYNC_S, log, [changes]).start()
+            threading.Timer(LATE_SYNC_S, write_to_log, [changes]).start()
         elif changes:
-            log(changes)
+            write_to_log(changes)
             time.sleep(RACE_WINDOW_S)
-        state.update(changes)
+        state.update(changes or {})
     return status, answer
 
 
@@ -100,7 +123,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(200, None)
 
     def do_POST(self):
-        handle = work if NUMBER == "1" else forward
+        handle = serve_locally if NODE_NUMBER == "1" else forward
         self.answer(*handle(self.path))
 
     def answer(self, status, value):

@@ -1,8 +1,7 @@
 """Applications of several services: planted bugs fail, their correct twins pass, and wrong files get no verdict.
 
-The programs lie beside this file, and each explains its values of BUG: planted_application.py for SHOP,
-planted_consumer.py for CONSUMER, and planted_cache.py for LONE_API and CACHE_API. In an experiment, `effects`
-list the requests that left a trace, and `pending` counts unfinished work.
+Each experiment below runs a small program that lies beside this file, and whose docstring explains its values of BUG.
+In an experiment, `effects` list the requests that left a trace, and `pending` counts unfinished work.
 """
 
 import os
@@ -15,14 +14,23 @@ from chaosctl.adapter.servers import SERVERS
 from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.errors import RunError
 from chaosctl.history.calls import calls_of
-from chaosctl.reports.steps import not_tried
+from chaosctl.reports.steps import untested_notes
+from tests.conftest import Run
 
 pytestmark = pytest.mark.processes
 
 HERE = Path(__file__).parent
 EXAMPLES = HERE.parents[1] / "examples"
 
-SHOP = """name = "planted"
+
+def with_program(file, experiment):
+    """Return an experiment in which the word PROGRAM has become the command of a program beside this file."""
+    return experiment.replace("PROGRAM", f'"python3", "{HERE / file}"')
+
+
+SHOP = with_program(
+    "planted_application.py",
+    """name = "planted"
 duration = "3s"
 stepwise = true
 grace = "0s"
@@ -42,9 +50,12 @@ operations.order = { post = "/{id}", answer = "order", retries = 1 }
 effects.order = { command = ["cat", "orders"] }
 effects.payment = { get = "/", service = "bank", answer = "payments.*.order" }
 pending.backlog = { get = "/", service = "api", answer = "backlog" }
-""".replace("PROGRAM", f'"python3", "{HERE / "planted_application.py"}"')
+""",
+)
 
-CONSUMER = """name = "consumer"
+CONSUMER = with_program(
+    "planted_consumer.py",
+    """name = "consumer"
 duration = "6s"
 stepwise = true
 faults = [
@@ -62,9 +73,12 @@ api = { start = [PROGRAM, "api", "{port:80}"], ready = "http://{listen:80}/", op
 [expect]
 effects.payment.sql = "SELECT id FROM payments"
 pending.queued.queue = "payments"
-""".replace("PROGRAM", f'"python3", "{HERE / "planted_consumer.py"}"')
+""",
+)
 
-WITH_LOGIN = """name = "login"
+PAYMENT_API = with_program(
+    "planted_cache.py",
+    """name = "login"
 duration = "4s"
 stepwise = true
 grace = "0s"
@@ -78,20 +92,38 @@ replicas = 2
 setup = [{ post = "/users" }]
 login.post = "/login"
 headers.Token = "{token}"
-""".replace("PROGRAM", f'"python3", "{HERE / "planted_cache.py"}"')
-
-LONE_API = f"""{WITH_LOGIN}operations.pay.post = "/pay/{{id}}"
+operations.pay.post = "/pay/{id}"
 [expect]
 effects.payment.get = "/paid"
 deadline = "1s"
-"""
+""",
+)
+"""A single `[system.service]`, whose operation has a free name and effects."""
 
-CACHE_API = f"""{WITH_LOGIN.replace("system.service", "system.services.api")}environment.STORE = "{{store:6379|port}}"
-operations.read = {{ get = "/keys/{{key}}", missing = 404 }}
-operations.write.post = "/keys/{{key}}/{{value}}"
+CACHE_API = with_program(
+    "planted_cache.py",
+    """name = "login"
+duration = "4s"
+stepwise = true
+grace = "0s"
+settle = "1s"
+faults = [{ kind = "crash", target = "all", at = "2s", duration = "200ms" }]
+workload = { rate = 20, timeout = "10s" }
+[system.services.api]
+start = [PROGRAM, "{port:80}"]
+ready = "http://{listen:80}/"
+replicas = 2
+setup = [{ post = "/users" }]
+login.post = "/login"
+headers.Token = "{token}"
+environment.STORE = "{store:6379|port}"
+operations.read = { get = "/keys/{key}", missing = 404 }
+operations.write.post = "/keys/{key}/{value}"
 [system.services.store]
 kind = "redis"
-"""
+""",
+)
+"""Several `[system.services]`, with the standard operations of a key-value store."""
 
 FAILING_SERVER = """
 import http.server, itertools, sys
@@ -131,7 +163,7 @@ def run(tmp_path, monkeypatch):
 
     def run(experiment, *overrides, servers=()):
         for kind in servers:
-            if missing := SERVERS[kind].missing():
+            if missing := SERVERS[kind].install_command():
                 pytest.skip(missing)
         file = experiment
         if isinstance(experiment, str):
@@ -142,10 +174,10 @@ def run(tmp_path, monkeypatch):
     return run
 
 
-@pytest.mark.parametrize(("bug", "valid"), [("none", "pass"), ("twice", "fail")])
-def test_lost_answers_show_whether_a_payment_is_idempotent(run, bug, valid):
+@pytest.mark.parametrize(("bug", "expected"), [("none", "pass"), ("twice", "fail")])
+def test_lost_answers_show_whether_a_payment_is_idempotent(run, bug, expected):
     check = run(SHOP, f"system.environment.BUG={bug}").verdict.checks["effects"]
-    assert check.valid == valid, check.why
+    assert check.valid == expected, check.why
 
 
 @pytest.mark.conformance
@@ -158,18 +190,17 @@ def test_a_write_with_the_name_of_a_read_is_indeterminate_after_a_server_error(r
 
 @pytest.mark.conformance
 @pytest.mark.parametrize(
-    ("file", "bug", "valid"),
+    ("experiment", "bug", "expected"),
     [
-        (LONE_API, "none", "pass"),
-        (LONE_API, "twice", "fail"),
-        (CACHE_API, "none", "pass"),
-        (CACHE_API, "stale", "fail"),
+        pytest.param(PAYMENT_API, "none", "pass", id="payments"),
+        pytest.param(PAYMENT_API, "twice", "fail", id="payments-twice"),
+        pytest.param(CACHE_API, "none", "pass", id="cache"),
+        pytest.param(CACHE_API, "stale", "fail", id="cache-stale"),
     ],
-    ids=["lone", "lone-twice", "cache", "cache-stale"],
 )
-def test_both_forms_sign_up_log_in_and_judge_either_kind_of_operation(run, file, bug, valid):
-    verdict = run(file, f"system.environment.BUG={bug}", servers=["redis"]).verdict
-    assert verdict.verdict == valid, verdict.why
+def test_a_service_behind_a_sign_up_and_a_login_is_checked(run, experiment, bug, expected):
+    verdict = run(experiment, f"system.environment.BUG={bug}", servers=["redis"]).verdict
+    assert verdict.verdict == expected, verdict.why
 
 
 @pytest.mark.conformance
@@ -188,32 +219,40 @@ def test_a_hopeless_start_does_not_wait_for_the_timeout(run, override, message):
 @pytest.mark.conformance
 def test_a_wrong_setup_request_is_named(run):
     with pytest.raises(RunError, match=r"setup\[1\]: POST /cart: status 404"):
-        run(LONE_API, 'system.service.setup=[{ post = "/users" }, { post = "/cart" }]', servers=["redis"])
+        run(PAYMENT_API, 'system.service.setup=[{ post = "/users" }, { post = "/cart" }]', servers=["redis"])
 
 
 @pytest.mark.conformance
 def test_the_lost_orders_are_counted(run, tmp_path):
     check = run(SHOP, "system.environment.BUG=drops", f"faults=[{LOST_REQUESTS}]").verdict.checks["effects"]
-    orders, payments = (set((tmp_path / table).read_text().split()) for table in ("handled", "payments"))
+
+    orders = set((tmp_path / "handled").read_text().split())
+    payments = set((tmp_path / "payments").read_text().split())
     assert check.counts["incomplete"] == len(orders - payments) > 0
 
 
 @pytest.mark.conformance
 def test_no_later_crash_heals_a_stuck_worker(run):
-    faults = f'faults=[{LOST_REQUESTS}, {{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }}]'
-    result = run(SHOP, "system.environment.BUG=stuck", faults, "recovery_timeout=3s")
+    later_crash = '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }'
+
+    result = run(
+        SHOP, "system.environment.BUG=stuck", f"faults=[{LOST_REQUESTS}, {later_crash}]", "recovery_timeout=3s"
+    )
+
     assert result.verdict.verdict == "unknown"
     assert "work was still pending" in result.verdict.why
-    assert "did not recover" in "".join(not_tried(result.recording))
+    assert "did not recover" in "".join(untested_notes(result.recording))
 
 
 @pytest.mark.conformance
 def test_a_retry_has_the_same_id_and_goes_to_the_next_replica(run):
     faults = 'faults=[{ kind = "crash", target = "api-1", at = "1s", duration = "1s" }]'
     calls = calls_of(run(SHOP, "system.services.api.replicas=2", "grace=1s", faults).recording)
-    failed = {call.invoked.value for call in calls if call.outcome != "ok"}
-    assert failed
-    assert failed <= {call.invoked.value for call in calls if (call.outcome, call.last.node) == ("ok", "api-2")}
+
+    failed_ids = {call.invoked.value for call in calls if call.outcome != "ok"}
+    ok_at_other_replica = {call.invoked.value for call in calls if call.outcome == "ok" and call.last.node == "api-2"}
+    assert failed_ids
+    assert failed_ids <= ok_at_other_replica
 
 
 @pytest.mark.conformance
@@ -257,23 +296,25 @@ def test_a_wrong_file_ends_the_run_before_the_first_fault(run, override, message
 
 @pytest.mark.conformance
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("bug", "valid"), [("none", "pass"), ("ack-first", "fail")])
-def test_a_consumer_on_rabbitmq_and_mariadb(run, bug, valid):
+@pytest.mark.parametrize(("bug", "expected"), [("none", "pass"), ("ack-first", "fail")])
+def test_a_rabbitmq_consumer_loses_payments_only_if_it_acknowledges_first(run, bug, expected):
     verdict = run(CONSUMER, f"system.environment.BUG={bug}", servers=["mariadb", "rabbitmq"]).verdict
-    assert verdict.verdict == valid, verdict.why
+    assert verdict.verdict == expected, verdict.why
 
 
 @pytest.mark.conformance
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    ("name", "valid"),
+    ("name", "expected"),
     [("shop/outbox", "pass"), ("shop/dual-write", "fail"), ("celery/early-ack", "fail"), ("celery/late-ack", "pass")],
 )
-def test_an_example_is_as_expected(run, name, valid):
+def test_an_example_is_as_expected(run, name, expected):
     if name.startswith("celery"):
         pytest.importorskip("celery")
-    verdict = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"]).verdict
-    assert verdict.verdict == verdict.checks["effects"].valid == valid, verdict.why
+    result = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"])
+    Run(result).skip_if_machine_was_busy()
+    verdict = result.verdict
+    assert verdict.verdict == verdict.checks["effects"].valid == expected, verdict.why
 
 
 @pytest.mark.conformance

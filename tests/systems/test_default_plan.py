@@ -1,6 +1,7 @@
-"""A file without faults finds planted bugs, and passes the same service without them.
+"""An experiment without faults gets default ones, which find planted bugs and pass the same service without them.
 
-The service is planted_service.py, which explains the bugs. Its operations decide the workload and the checks.
+The service is planted_service.py, which explains the bugs. It can act as a store, a counter, a queue or a lock. The
+operations that the experiment lists decide the workload and the checks.
 """
 
 from pathlib import Path
@@ -8,23 +9,38 @@ from pathlib import Path
 import pytest
 
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.history.calls import load_of
-from chaosctl.reports.steps import not_tried, step_rows
+from chaosctl.history.calls import workload_calls
+from chaosctl.reports.steps import step_rows, untested_notes
+from chaosctl.units import NS_PER_S
 
 pytestmark = pytest.mark.processes
 
 PROGRAM = Path(__file__).with_name("planted_service.py")
 OPERATIONS = {
-    "store": """read = { post = "/read/{key}", missing = 404 }
-write = { post = "/write/{key}/{value}" }
-cas = { post = "/cas/{key}/{from}/{to}" }""",
-    "counter": 'read = { post = "/read/total" }\nadd = { post = "/add/{delta}" }',
-    "queue": 'enqueue = { post = "/enqueue/{value}" }\ndequeue = { post = "/dequeue", missing = 404 }',
-    "lock": 'acquire = { post = "/acquire/{owner}" }\nrelease = { post = "/release/{owner}" }',
+    "store": """
+        read = { post = "/read/{key}", missing = 404 }
+        write = { post = "/write/{key}/{value}" }
+        cas = { post = "/cas/{key}/{from}/{to}" }
+    """,
+    "counter": """
+        read = { post = "/read/total" }
+        add = { post = "/add/{delta}" }
+    """,
+    "queue": """
+        enqueue = { post = "/enqueue/{value}" }
+        dequeue = { post = "/dequeue", missing = 404 }
+    """,
+    "lock": """
+        acquire = { post = "/acquire/{owner}" }
+        release = { post = "/release/{owner}" }
+    """,
 }
 
+DEFAULT_RATE = 30
+"""Operations per second."""
 
-def run(folder, kind, bug, *overrides):
+
+def run_service(folder, kind, bug, *overrides):
     """Run the service as a `kind` from OPERATIONS. The bug "none" is the correct service."""
     file = folder / "planted.toml"
     file.write_text(f"""name = "planted"
@@ -38,14 +54,15 @@ ready = "http://{{listen:80}}/"
 
 
 def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_path):
-    finished = run(tmp_path, "lock", "forgets-owner", "system.nodes=1", "duration=2.1s", "workload.timeout=10s")
+    finished = run_service(tmp_path, "lock", "forgets-owner", "system.nodes=1", "duration=2.1s", "workload.timeout=10s")
     recording = finished.recording
     assert finished.verdict.checks["mutual-exclusion"].valid == "fail"
     assert [row.fault for row in step_rows(recording)] == ["crash-all"]
-    assert "Not tried: reset, delay, partition (there is only one node)." in not_tried(recording)
-    # Neither races nor the hold change the number of operations that availability counts: 30 per second.
-    first_two_seconds = [call for call in load_of(recording) if call.due_ns < 2e9]
-    assert len(first_two_seconds) == pytest.approx(60, abs=4)
+    assert "Not tried: reset, delay, partition (there is only one node)." in untested_notes(recording)
+
+    # Neither races nor holding the lock change the number of operations that availability counts.
+    first_two_seconds = [call for call in workload_calls(recording) if call.due_ns < 2 * NS_PER_S]
+    assert len(first_two_seconds) == pytest.approx(2 * DEFAULT_RATE, abs=4)
 
 
 @pytest.mark.conformance
@@ -61,11 +78,12 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
     ],
 )
 def test_an_ordinary_bug_is_found(tmp_path, kind, bug, nodes, check):
-    assert run(tmp_path, kind, bug, f"system.nodes={nodes}").verdict.checks[check].valid == "fail"
+    verdict = run_service(tmp_path, kind, bug, f"system.nodes={nodes}").verdict
+    assert verdict.checks[check].valid == "fail"
 
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("kind", OPERATIONS)
 def test_a_correct_service_passes(tmp_path, kind):
-    verdict = run(tmp_path, kind, "none").verdict
+    verdict = run_service(tmp_path, kind, "none").verdict
     assert verdict.verdict == "pass", verdict.why

@@ -1,7 +1,7 @@
-"""Systems described by a `System` subclass: the built-in ones on real servers, and one from a user's file.
+"""Systems that a `System` subclass describes: the built-in ones on real servers, and one from a user's file.
 
-The network "streams" puts a TCP proxy between nodes. "packets" gives each a network namespace, and `why_not()`
-returns the reason if this machine forbids that.
+Built-in experiments such as "etcd/partition" reproduce published findings, and state their own expected verdict.
+The later tests start no server: they check the errors for a system that is missing or wrongly configured.
 """
 
 import os
@@ -15,64 +15,68 @@ from typer.testing import CliRunner
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.errors import BadInput, Missing
+from chaosctl.errors import BadInput, MissingRequirement
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
-from chaosctl.experiment.service import mechanism
-from chaosctl.linux.namespaces import why_not
+from chaosctl.experiment.service import transport_of
+from chaosctl.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.systems.system import load_system
 from tests.conftest import HANG_TIMEOUT_S, Run
-from tests.runtimes.leftovers import MARK, left_after
+from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
-STANDALONE_REDIS = Path(__file__).parents[2] / "examples" / "redis" / "alone.toml"
+EXAMPLES = Path(__file__).parents[2] / "examples"
+STANDALONE_REDIS = EXAMPLES / "redis" / "alone.toml"
 
-EVERY_FAULT = """[
-    { kind = "partition", shape = "isolate", target = "leader", at = "1s", duration = "2s" },
-    { kind = "partition", shape = "one-way", from = "n1", to = "rest", at = "4s", duration = "1s" },
-    { kind = "partition", shape = "bridge", target = "n2", at = "6s", duration = "1s" },
-    { kind = "crash", target = "leader", at = "8s", restart_after = "1s" },
-    { kind = "pause", target = "leader", at = "11s", duration = "1500ms" },
-    { kind = "delay", amount = "20ms", at = "14s", duration = "1s" },
-    { kind = "bandwidth", bytes_per_second = 100000, at = "16s", duration = "1s" },
-    { kind = "reset", target = "leader", at = "17100ms", duration = "500ms" },
-    { kind = "crash", target = "all", at = "18s", restart_after = "100ms" },
-]"""
+EVERY_FAULT = (
+    '{ kind = "partition", shape = "isolate", target = "leader", at = "1s", duration = "2s" }',
+    '{ kind = "partition", shape = "one-way", from = "n1", to = "rest", at = "4s", duration = "1s" }',
+    '{ kind = "partition", shape = "bridge", target = "n2", at = "6s", duration = "1s" }',
+    '{ kind = "crash", target = "leader", at = "8s", restart_after = "1s" }',
+    '{ kind = "pause", target = "leader", at = "11s", duration = "1500ms" }',
+    '{ kind = "delay", amount = "20ms", at = "14s", duration = "1s" }',
+    '{ kind = "bandwidth", bytes_per_second = 100000, at = "16s", duration = "1s" }',
+    '{ kind = "reset", target = "leader", at = "17100ms", duration = "500ms" }',
+    '{ kind = "crash", target = "all", at = "18s", restart_after = "100ms" }',
+)
 
 
 @pytest.fixture
 def run_file(tmp_path, monkeypatch):
     """Run a file on real servers, and check that it leaves no process. Skip if they are missing, except in CI."""
     mark = uuid.uuid4().hex
-    monkeypatch.setenv(MARK, mark)
+    monkeypatch.setenv(MARK_VARIABLE, mark)
 
     def run(path, *overrides):
         overrides = (f"system.service.start_timeout={HANG_TIMEOUT_S}s", *overrides)
         try:
             plan = load_plan(path, seed=1, overrides=overrides, simulate=False)
         except BadInput as missing:
-            if not re.search("is (not )?installed", str(missing)) or os.environ.get("CHAOSCTL_SERVERS") == "required":
+            is_server_unavailable = re.search("is (not )?installed", str(missing))  # It is missing, or too old.
+            if not is_server_unavailable or os.environ.get("CHAOSCTL_SERVERS") == "required":
                 raise
             pytest.skip(str(missing))
         try:
             return Run(run_one(plan, tmp_path, simulate=False))
-        except Missing as missing:  # A container may forbid to mount disks.
+        except MissingRequirement as missing:  # A container may forbid to mount disks.
             pytest.skip(str(missing))
 
     yield run
-    assert left_after(mark) == []
+    assert wait_for_leftovers(mark) == []
 
 
-IN_CI = ("etcd/partition", "redis-sentinel/power-cut")
-SYSTEMS = [name for name in library.names() if name.partition("/")[0] in catalogue().systems]
+EXPERIMENTS_IN_CI = ("etcd/partition", "redis-sentinel/power-cut")
+SYSTEM_EXPERIMENTS = [name for name in library.names() if name.partition("/")[0] in catalogue().systems]
+
+
+def suite_of(experiment):
+    """Return the mark that decides when an experiment runs: most take too long for CI."""
+    return pytest.mark.thorough if experiment in EXPERIMENTS_IN_CI else pytest.mark.conformance
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance) for name in SYSTEMS],
-)
+@pytest.mark.parametrize("name", [pytest.param(name, marks=suite_of(name)) for name in SYSTEM_EXPERIMENTS])
 def test_a_real_system_ends_as_published(run_file, name):
-    run = run_file(library.find(name))
+    run = run_file(library.find_experiment(name))
     assert run.as_expected, run.why
     report = CliRunner().invoke(app, ["report", str(run.finished.folder)]).stdout
     assert f"{name.partition('/')[0]} {run.finished.plan.system_class.version()}" in report
@@ -83,7 +87,7 @@ def test_a_real_system_ends_as_published(run_file, name):
 @pytest.mark.parametrize("name", ["mariadb", "postgresql"])
 def test_a_database_is_serializable_through_a_crash(run_file, name):
     crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
-    run = run_file(library.find(f"{name}/serializable"), crash)
+    run = run_file(library.find_experiment(f"{name}/serializable"), crash)
     assert run.as_expected, run.why
 
 
@@ -91,11 +95,10 @@ def test_a_database_is_serializable_through_a_crash(run_file, name):
 @pytest.mark.conformance
 @pytest.mark.parametrize("network", ["streams", "packets"])
 def test_etcd_is_linearizable_under_every_fault(run_file, network):
-    if network == "packets" and (refused := why_not()):
+    if network == "packets" and (refused := why_namespaces_are_forbidden()):
         pytest.skip(refused)
-    faults = " ".join(EVERY_FAULT.split()).replace(", ]", "]")
-    overrides = ("duration=20s", f"faults={faults}", f"system.service.network={network}")
-    run = run_file(library.find("etcd/partition"), *overrides)
+    overrides = ("duration=20s", f"faults=[{', '.join(EVERY_FAULT)}]", f"system.service.network={network}")
+    run = run_file(library.find_experiment("etcd/partition"), *overrides)
     assert run.as_expected, run.why
 
 
@@ -106,9 +109,13 @@ def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
 
 
 def test_only_packet_faults_need_namespaces(monkeypatch):
-    monkeypatch.setattr("chaosctl.cli.programs.why_not", lambda: "Linux forbids it. Run: sudo sysctl")
-    store, loss = Path(__file__).parents[2] / "examples/kvd/majority.toml", 'faults=[{ kind = "loss" }]'
-    assert mechanism(load_plan(store, seed=1, overrides=(), simulate=False).experiment) == "streams"
+    monkeypatch.setattr(
+        "chaosctl.cli.programs.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
+    )
+    store = EXAMPLES / "kvd" / "majority.toml"
+    loss = 'faults=[{ kind = "loss" }]'
+
+    assert transport_of(load_plan(store, seed=1, overrides=(), simulate=False).experiment) == "streams"
     with pytest.raises(BadInput, match=r"faults\[0\]\.kind: .* Run: sudo sysctl"):
         load_plan(store, seed=1, overrides=(loss,), simulate=False)
 
@@ -116,7 +123,7 @@ def test_only_packet_faults_need_namespaces(monkeypatch):
 def test_a_missing_server_names_its_package(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BadInput, match=r"etcd is not installed\. Run: apt-get install etcd-server"):
-        load_plan(library.find("etcd/partition"), seed=1, overrides=(), simulate=False)
+        load_plan(library.find_experiment("etcd/partition"), seed=1, overrides=(), simulate=False)
 
 
 def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path):
@@ -125,13 +132,13 @@ def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path)
     server.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     with pytest.raises(BadInput, match=r"options\.sync_interval: needs nats-server 2\.10 or newer, but 2\.9\.10 is"):
-        load_plan(library.find("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
+        load_plan(library.find_experiment("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
     server.write_text("#!/bin/sh\necho nats-server: v2.10.0")
-    load_plan(library.find("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
+    load_plan(library.find_experiment("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
 
 
 @pytest.mark.parametrize(
-    ("service", "more", "message"),
+    ("service", "other_tables", "message"),
     [
         ('kind = "ectd"', "", 'Did you mean "etcd"?'),
         ('kind = "mine.py"', "", "no such file: "),
@@ -143,8 +150,8 @@ def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path)
         ('kind = "etcd"', '[[faults]]\nkind = "duplicate"\nmessage = "write"', "would have to do them twice"),
     ],
 )
-def test_an_invalid_system_gets_one_helpful_error(service, more, message):
-    text = f'name = "mine"\nduration = "12s"\n[system.service]\n{service}\n{more}\n'
+def test_an_invalid_system_gets_one_helpful_error(service, other_tables, message):
+    text = f'name = "mine"\nduration = "12s"\n[system.service]\n{service}\n{other_tables}\n'
     with pytest.raises(BadInput) as raised:
         load(text, catalogue())
     assert message in str(raised.value)

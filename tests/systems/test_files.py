@@ -14,24 +14,29 @@ from chaosctl.experiment.load import load
 READ = 'read = { get = "/kv/{key}", missing = 404 }'
 WRITE = 'write = { put = "/kv/{key}", body = "{value}" }'
 
-PROGRAM = 'name = "mine"\nduration = "2s"\nsystem = { command = ["./mine"], nodes = 3 }\nworkload.kind = "echo"\n'
+NODE_PROGRAM_FILE = (
+    'name = "mine"\nduration = "2s"\nsystem = { command = ["./mine"], nodes = 3 }\nworkload.kind = "echo"\n'
+)
 
 
-def service(operations=f"{READ}\n{WRITE}", *, start='"./kvd", "{listen:8080}"', top="", more=""):
-    """Return a file with a service. `top` adds lines at its top level, and `more` to `[system.service]`."""
+def service_file(
+    operations=f"{READ}\n{WRITE}", *, start='"./kvd", "{listen:8080}"', top_level="", service_keys="", duration="12s"
+):
+    """Return a file with a service. `top_level` adds lines at its top, and `service_keys` to `[system.service]`."""
+    duration_line = f'duration = "{duration}"' if duration else ""
     return f"""name = "mine"
-duration = "12s"
-{top}
+{duration_line}
+{top_level}
 [system.service]
 start = [{start}]
 ready = "http://{{listen:8080}}/health"
-{more}
+{service_keys}
 [system.service.operations]
 {operations}
 """
 
 
-def running(endpoints, nodes="", faults="[]"):
+def running_service_file(endpoints, nodes="", faults="[]"):
     """Return a file with a service that chaosctl does not start."""
     return f"""name = "mine"
 duration = "12s"
@@ -46,11 +51,27 @@ endpoints = [{endpoints}]
 """
 
 
-SINGLE = 'name = "mine"\nduration = "12s"\n[system.service]\nkind = "mariadb"\n'
+def built_in_file(kind, *, top_level="", options=""):
+    """Return a file with a built-in system. `options` are the keys of its `options` table."""
+    return f"""name = "mine"
+duration = "12s"
+{top_level}
+[system.service]
+kind = "{kind}"
+options = {{ {options} }}
+"""
+
+
+def assert_survives_a_dump(experiment):
+    """The file that chaosctl writes into a run's folder has all defaults, and must load as the same experiment."""
+    assert load(dump(experiment), catalogue()) == experiment
+
+
+# Defaults.
 
 
 def test_a_standalone_server_defaults_to_one_node():
-    assert load(SINGLE, catalogue()).system.nodes == 1
+    assert load(built_in_file("mariadb"), catalogue()).system.nodes == 1
 
 
 @pytest.mark.parametrize(
@@ -64,7 +85,7 @@ def test_a_standalone_server_defaults_to_one_node():
     ],
 )
 def test_the_isolation_level_selects_the_check(kind, options, promised):
-    experiment = load(f"{SINGLE.replace('mariadb', kind)}options = {{ {options} }}", catalogue())
+    experiment = load(built_in_file(kind, options=options), catalogue())
     assert experiment.expect.checks == [promised]
 
 
@@ -96,9 +117,9 @@ def test_the_isolation_level_selects_the_check(kind, options, promised):
     ],
 )
 def test_the_operations_decide_the_workload_and_its_checks(operations, workload, checks):
-    experiment = load(service(operations), catalogue())
+    experiment = load(service_file(operations), catalogue())
     assert (experiment.workload.kind, experiment.expect.checks) == (workload, checks)
-    assert load(dump(experiment), catalogue()) == experiment
+    assert_survives_a_dump(experiment)
 
 
 @pytest.mark.parametrize(
@@ -110,7 +131,7 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
 
 
 @pytest.mark.parametrize(
-    ("top", "kinds"),
+    ("top_level", "kinds"),
     [
         ("", "reset delay partition pause keep lose-unsynced"),
         ("system.nodes = 2", "reset delay partition pause keep lose-unsynced"),
@@ -121,64 +142,81 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
         ('duration = "3s"', "keep lose-unsynced"),
     ],
 )
-def test_a_file_without_faults_gets_those_that_apply(top, kinds):
-    experiment = load(service(top=top).replace('duration = "12s"', ""), catalogue())
+def test_a_file_without_faults_gets_those_that_apply(top_level, kinds):
+    experiment = load(service_file(top_level=top_level, duration=None), catalogue())
     # A crash is listed by what it does to the disk: "keep" or "lose-unsynced".
     assert {getattr(fault, "disk", fault.kind) for fault in experiment.faults} == set(kinds.split())
     assert experiment.duration < 30
-    assert load(dump(experiment), catalogue()) == experiment
+    assert_survives_a_dump(experiment)
 
 
 def test_an_empty_list_of_faults_stays_empty():
-    without = load(service(top="faults = []"), catalogue())
-    assert without.faults == []
-    assert load(dump(without), catalogue()) == without
+    experiment = load(service_file(top_level="faults = []"), catalogue())
+    assert experiment.faults == []
+    assert_survives_a_dump(experiment)
 
 
 def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
-    experiment = load(running('"http://10.0.0.1:8080", "http://10.0.0.2:8080"'), catalogue())
+    experiment = load(running_service_file('"http://10.0.0.1:8080", "http://10.0.0.2:8080"'), catalogue())
     assert (experiment.system.node_names(), experiment.faults) == (["n1", "n2"], [])
-    assert load(dump(experiment), catalogue()) == experiment
+    assert_survives_a_dump(experiment)
+
+
+# Errors.
 
 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (service(READ), "operations: do not fit together"),
-        (service(f"{READ}\n{WRITE}\nred.get = '/'"), 'unknown operation "red". Did you mean "read"?'),
-        (service(f'{READ}\nwrite = {{ put = "/kv/{{kee}}" }}'), 'unknown placeholder {kee}. Did you mean "key"?'),
-        (service(f'{READ}\nwrite = {{ put = "kv" }}'), "must be a path"),
-        (service(f'{READ}\nwrite = {{ body = "{{value}}" }}'), "needs exactly one of get, put"),
-        (service(start='"./kvd", "{lisen:8080}"'), 'unknown placeholder {lisen}. Did you mean "listen"?'),
-        (service(start='"./kvd", "{colour}"'), "For the text itself, write {{colour}}"),
-        (service(more='headers.X = "{vaule}"'), 'unknown placeholder {vaule}. Did you mean "value"?'),
-        (service(more='headers.X = "{key|base46}"'), 'Did you mean "base64"?'),
-        (service(more='headers.X = "{token}"'), "needs `login`"),
-        (service(more='environment.X = "{peer:8080}"'), "Write {peers:8080}"),
-        (f'{PROGRAM}faults = [{{ kind = "crash", target = "n1", signal = "TERM" }}]', "needs a service"),
-        (service(start='"./kvd", "{peers}"'), "write {peers:8080}"),
-        (service(top='workload = { kind = "shop" }'), 'a service cannot have the workload "shop"'),
-        (service(top='system.command = ["./kvd"]'), "only one of them"),
-        (service(top="network = { loss = 0.1 }", more='network = "streams"'), 'needs network = "packets"'),
-        (service(top='faults = [{ kind = "crash", when = { message = "vote" } }]'), 'has no message "vote"'),
-        (service(top='faults = [{ kind = "crash", target = "leader" }]'), 'does not know the "leader"'),
-        (service(top='faults = [{ kind = "delay", amount = "1ms", match = { nth = 3 } }]'), "no single messages"),
-        (service(top='faults = [{ kind = "delay", latency = 20 }]'), "must be a duration with a unit"),
-        (service().replace("start =", "strat ="), 'unknown key "strat". Did you mean "start"?'),
-        (service(more='endpoints = ["http://10.0.0.1:80"]'), "cannot stand beside `endpoints`"),
-        (running('"10.0.0.1:8080"'), "must be an address without a path"),
-        (running('"http://a:80", "http://b:80"', "nodes = 3"), "must be 2, one for each endpoint"),
-        (running('"http://a:80"', faults='[{ kind = "crash", target = "n1" }]'), "Use a command fault"),
+        # Operations and placeholders.
+        (service_file(READ), "operations: do not fit together"),
+        (service_file(f"{READ}\n{WRITE}\nred.get = '/'"), 'unknown operation "red". Did you mean "read"?'),
+        (service_file(f'{READ}\nwrite = {{ put = "/kv/{{kee}}" }}'), 'unknown placeholder {kee}. Did you mean "key"?'),
+        (service_file(f'{READ}\nwrite = {{ put = "kv" }}'), "must be a path"),
+        (service_file(f'{READ}\nwrite = {{ body = "{{value}}" }}'), "needs exactly one of get, put"),
+        (service_file(start='"./kvd", "{lisen:8080}"'), 'unknown placeholder {lisen}. Did you mean "listen"?'),
+        (service_file(start='"./kvd", "{colour}"'), "For the text itself, write {{colour}}"),
+        (service_file(service_keys='headers.X = "{vaule}"'), 'unknown placeholder {vaule}. Did you mean "value"?'),
+        (service_file(service_keys='headers.X = "{key|base46}"'), 'Did you mean "base64"?'),
+        (service_file(service_keys='headers.X = "{token}"'), "needs `login`"),
+        (service_file(service_keys='environment.X = "{peer:8080}"'), "Write {peers:8080}"),
+        (f'{NODE_PROGRAM_FILE}faults = [{{ kind = "crash", target = "n1", signal = "TERM" }}]', "needs a service"),
+        (service_file(start='"./kvd", "{peers}"'), "write {peers:8080}"),
+        # Workloads, networks and faults.
+        (service_file(top_level='workload = { kind = "shop" }'), 'a service cannot have the workload "shop"'),
+        (service_file(top_level='system.command = ["./kvd"]'), "only one of them"),
         (
-            f'{PROGRAM}faults = [{{ kind = "crash", target = "n1", disk = "lose-unsynced" }}]',
+            service_file(top_level="network = { loss = 0.1 }", service_keys='network = "streams"'),
+            'needs network = "packets"',
+        ),
+        (service_file(top_level='faults = [{ kind = "crash", when = { message = "vote" } }]'), 'has no message "vote"'),
+        (service_file(top_level='faults = [{ kind = "crash", target = "leader" }]'), 'does not know the "leader"'),
+        (
+            service_file(top_level='faults = [{ kind = "delay", amount = "1ms", match = { nth = 3 } }]'),
+            "no single messages",
+        ),
+        (service_file(top_level='faults = [{ kind = "delay", latency = 20 }]'), "must be a duration with a unit"),
+        (service_file().replace("start =", "strat ="), 'unknown key "strat". Did you mean "start"?'),
+        # Services that already run.
+        (service_file(service_keys='endpoints = ["http://10.0.0.1:80"]'), "cannot stand beside `endpoints`"),
+        (running_service_file('"10.0.0.1:8080"'), "must be an address without a path"),
+        (running_service_file('"http://a:80", "http://b:80"', "nodes = 3"), "must be 2, one for each endpoint"),
+        (running_service_file('"http://a:80"', faults='[{ kind = "crash", target = "n1" }]'), "Use a command fault"),
+        (
+            f'{NODE_PROGRAM_FILE}faults = [{{ kind = "crash", target = "n1", disk = "lose-unsynced" }}]',
             "needs a service or a pattern",
         ),
-        (SINGLE.replace("[system.service]", "[system]\nnodes = 3\n[system.service]"), "must be 1"),
-        (service().replace("12s", "1s"), "is too short for any default fault"),
-        (service(top='expect.promise = "eventaul"'), 'Did you mean "eventual"?'),
-        (service(top='expect.promise = "at-least-once"'), "does not fit these operations"),
-        (service(top='stepwise = true\nfaults = [{ kind = "reset" }]'), "needs `at` or `when`, a `duration`"),
+        # Default faults and promises.
+        (built_in_file("mariadb", top_level="system.nodes = 3"), "must be 1"),
+        (service_file(duration="1s"), "is too short for any default fault"),
+        (service_file(top_level='expect.promise = "eventaul"'), 'Did you mean "eventual"?'),
+        (service_file(top_level='expect.promise = "at-least-once"'), "does not fit these operations"),
+        (
+            service_file(top_level='stepwise = true\nfaults = [{ kind = "reset" }]'),
+            "needs `at` or `when`, a `duration`",
+        ),
     ],
+    ids=lambda value: "file" if "\n" in value else value,
 )
 def test_an_invalid_service_gets_one_helpful_error(text, message):
     with pytest.raises(BadInput) as raised:

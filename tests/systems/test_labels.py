@@ -7,11 +7,14 @@ bank appends what arrives to the file `received`. A fault without a name is name
 
 import socket
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.reports.steps import not_tried
+from chaosctl.history.records import FaultRow, MessageRow
+from chaosctl.reports.steps import untested_notes
+from chaosctl.units import NS_PER_MS
 from chaosctl.verdict.coverage import coverage_gaps
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("labels")]
@@ -34,7 +37,7 @@ replicas = 2
 operations.order = { post = "/{id}", retries = 5 }
 """.replace("PROGRAM", f'"python3", "{Path(__file__).with_name("pipelining_application.py")}"')
 
-AIMED = """stepwise = true
+AIMED_FAULTS = """stepwise = true
 faults = [
     { name = "request", kind = "reset", when = { from = "clients", message = "order" } },
     { name = "answer", kind = "reset", when = { to = "clients", message = "order_ok", with_id = true } },
@@ -44,13 +47,25 @@ faults = [
 ]
 """
 
-MISSPELT = """faults = [
+MISSPELT_AND_COUNTED_FAULTS = """faults = [
     { name = "when", kind = "reset", when = { message = "POST /pya" } },
     { name = "match", kind = "reset", match = { message = "POST /pya" } },
     { name = "fourth", kind = "reset", when = { from = "api", to = "bank", message = "POST /reserve", nth = 4 } },
     { name = "second", kind = "reset", match = { from = "api", to = "bank", message = "POST /reserve", nth = 2 } },
 ]
 """
+
+
+class Hit(NamedTuple):
+    """A fault, and the first and the last row in the message log of the only message that it affected."""
+
+    fault: FaultRow
+    sent: MessageRow
+    ended: MessageRow
+
+    @property
+    def request_id(self):
+        return self.sent.ids[0]
 
 
 class Run:
@@ -67,80 +82,80 @@ class Run:
         self.sent = {row.id: row for row in self.rows if row.status == "sent"}
 
     def hit_by(self, name):
-        """Return a fault, and the first and last row of the only message that it affected."""
         (fault,) = (row for row in self.recording.faults if (row.name, row.phase) == (name, "applied"))
-        (end,) = (row for row in self.rows if fault.occurrence in row.faults)
-        return fault, self.sent[end.id], end
+        (ended,) = (row for row in self.rows if fault.occurrence in row.faults)
+        return Hit(fault, self.sent[ended.id], ended)
 
-    def count(self, table, row):
-        """Return how often the programs themselves wrote a row."""
-        return (self.folder / table).read_text().splitlines().count(row)
+    def count_lines(self, file, line):
+        """Return how often the programs themselves wrote a line to one of their files."""
+        return (self.folder / file).read_text().splitlines().count(line)
 
 
 @pytest.fixture(scope="module")
-def aimed(tmp_path_factory):
+def aimed_run(tmp_path_factory):
     """Return a run in which each fault hits one message."""
-    return Run(tmp_path_factory.mktemp("aimed"), AIMED)
+    return Run(tmp_path_factory.mktemp("aimed_run"), AIMED_FAULTS)
 
 
 @pytest.fixture(scope="module")
-def misspelt(tmp_path_factory):
+def misspelt_run(tmp_path_factory):
     """Return a run with two misspelt labels, and the port of a server that the API reaches past the proxy."""
-    folder = tmp_path_factory.mktemp("misspelt")
+    folder = tmp_path_factory.mktemp("misspelt_run")
     with socket.create_server(("127.0.0.1", 0)) as outsider:
         port = outsider.getsockname()[1]
-        return Run(folder, MISSPELT, f'system.environment.OUTSIDER="{port}"', "duration=3s"), port
+        return Run(folder, MISSPELT_AND_COUNTED_FAULTS, f'system.environment.OUTSIDER="{port}"', "duration=3s"), port
 
 
 @pytest.mark.parametrize(("fault", "orders"), [("request", 1), ("answer", 2)])
-def test_a_client_repeats_its_request_after_a_reset(aimed, fault, orders):
-    _, sent, end = aimed.hit_by(fault)
-    assert end.why == "reset"
-    assert aimed.count("orders", sent.ids[0]) == orders
+def test_a_client_repeats_its_request_after_a_reset(aimed_run, fault, orders):
+    hit = aimed_run.hit_by(fault)
+    assert hit.ended.why == "reset"
+    assert aimed_run.count_lines("orders", hit.request_id) == orders
 
 
-def test_a_reset_loses_its_message_but_not_the_earlier_ones_of_the_same_write(aimed):
-    _, sent, _ = aimed.hit_by("reset")
-    assert [aimed.count("received", f"{sent.ids[0]} {number}") for number in (1, 2, 3)] == [1, 1, 0]
+def test_a_reset_loses_its_message_but_not_the_earlier_ones_of_the_same_write(aimed_run):
+    request_id = aimed_run.hit_by("reset").request_id
+    arrivals = [aimed_run.count_lines("received", f"{request_id} {number}") for number in (1, 2, 3)]
+    assert arrivals == [1, 1, 0]
 
 
-def test_a_delayed_message_arrives_late(aimed):
-    _, sent, end = aimed.hit_by("delay")
-    assert end.status == "delivered"
-    assert end.time - sent.time >= 500_000_000
-    assert aimed.count("received", f"{sent.ids[0]} 3") == 1
+def test_a_delayed_message_arrives_late(aimed_run):
+    hit = aimed_run.hit_by("delay")
+    assert hit.ended.status == "delivered"
+    assert hit.ended.time - hit.sent.time >= 500 * NS_PER_MS  # The fault's `amount`.
+    assert aimed_run.count_lines("received", f"{hit.request_id} 3") == 1
 
 
-def test_a_crash_kills_only_the_replica_that_sent_the_message(aimed):
-    fault, sent, end = aimed.hit_by("crash")
-    assert fault.targets == [sent.src]
-    assert end.status == "dropped"
+def test_a_crash_kills_only_the_replica_that_sent_the_message(aimed_run):
+    hit = aimed_run.hit_by("crash")
+    assert hit.fault.targets == [hit.sent.src]
+    assert hit.ended.status == "dropped"
 
 
-def test_the_log_has_labels_but_no_bodies(aimed):
-    between_services = [row for row in aimed.sent.values() if row.connection]
+def test_the_log_has_labels_but_no_bodies(aimed_run):
+    between_services = [row for row in aimed_run.sent.values() if row.connection]
     assert {row.type for row in between_services if not row.is_answer} == {"POST /reserve", "POST /pay"}
     assert not any(row.body for row in between_services)
-    assert not list(not_tried(aimed.recording))
+    assert not list(untested_notes(aimed_run.recording))
 
 
 @pytest.mark.parametrize(("fault", "nth"), [("second", 2), ("fourth", 4)])
-def test_replicas_and_connections_share_one_count(misspelt, fault, nth):
-    run, _ = misspelt
+def test_replicas_and_connections_share_one_count(misspelt_run, fault, nth):
+    run, _ = misspelt_run
     matching = [row for row in run.sent.values() if row.type == "POST /reserve" and row.time >= 0]
-    assert run.hit_by(fault)[1] == matching[nth - 1]
+    assert run.hit_by(fault).sent == matching[nth - 1]
 
 
 @pytest.mark.parametrize("cause", ["not-started/when", "no-effect/match"])
-def test_a_label_that_never_occurs_proves_nothing(misspelt, cause):
-    run, _ = misspelt
+def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause):
+    run, _ = misspelt_run
     assert run.verdict.verdict == "unknown"
     assert 'The nearest labels were "POST /pay"' in dict(coverage_gaps(run.recording))[cause]
 
 
-def test_unreadable_and_bypassing_traffic_is_named(misspelt):
-    run, port = misspelt
-    report = "\n".join(not_tried(run.recording))
+def test_unreadable_and_bypassing_traffic_is_named(misspelt_run):
+    run, port = misspelt_run
+    report = "\n".join(untested_notes(run.recording))
     assert "cannot read the traffic between api-1 and bank (TLS)" in report
     assert f"api-1 is connected to 127.0.0.1:{port}" in report
     assert "api-1 is connected to bank.socket" in report

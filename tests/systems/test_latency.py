@@ -1,16 +1,22 @@
 """The latency of a service leaves out chaosctl's own work, and nothing else.
 
-All bounds are lower bounds from arithmetic, so a slow machine cannot break them.
+Three writes are due at the same moment, and the server handles one at a time. All bounds are lower bounds from
+arithmetic, so a slow machine cannot break them.
 """
 
 import pytest
 
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.history.calls import load_of
+from chaosctl.history.calls import workload_calls
+from chaosctl.units import NS_PER_MS
 
-MS = 1_000_000
+SERVER_MS = 20
+"""How long both slow servers below take for one request."""
 
-SERVER = """
+MAX_OVERHEAD_MS = 5
+"""The way from a client to the server is chaosctl's own work, and is left out."""
+
+SLOW_SERVER = """
 import http.server, sys, time
 
 class Register(http.server.BaseHTTPRequestHandler):
@@ -27,7 +33,7 @@ class Register(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Register).serve_forever()
 """
 
-ONE_CONNECTION = """
+SLOW_SYSTEM_WITH_ONE_CLIENT = """
 import time
 from chaosctl.systems.system import System
 
@@ -47,7 +53,7 @@ class Slow(System):
         self.value = value
 """
 
-SERVICE = """
+EXPERIMENT = """
 name = "slow"
 duration = "1s"
 grace = "0s"
@@ -74,49 +80,55 @@ pytestmark = pytest.mark.processes
 
 
 @pytest.fixture
-def calls_with(tmp_path):
-    """Run against a server that takes 20 ms for one request after the other, and return the calls of the load."""
+def run_writes(tmp_path):
+    """Return a function that runs EXPERIMENT with overrides, and returns its three calls."""
 
     def run(*overrides):
-        (tmp_path / "server.py").write_text(SERVER)
-        (tmp_path / "slow.toml").write_text(SERVICE)
+        (tmp_path / "server.py").write_text(SLOW_SERVER)
+        (tmp_path / "slow.toml").write_text(EXPERIMENT)
         plan = load_plan(tmp_path / "slow.toml", seed=1, overrides=overrides, simulate=False)
-        calls = load_of(run_one(plan, tmp_path, simulate=False).recording)
+        calls = workload_calls(run_one(plan, tmp_path, simulate=False).recording)
         assert {call.outcome for call in calls} == {"ok"}
         return calls
 
     return run
 
 
-def test_the_time_of_the_server_counts_and_the_history_keeps_the_outer_times(calls_with):
-    for call in calls_with():
-        assert 20 * MS <= call.latency_ns < call.completed.time - call.due_ns
+def test_the_time_of_the_server_counts_and_the_history_keeps_the_outer_times(run_writes):
+    for call in run_writes():
+        assert SERVER_MS * NS_PER_MS <= call.latency_ns < call.completed.time - call.due_ns
 
 
-def test_the_wait_behind_earlier_requests_counts(calls_with):
-    calls = calls_with("workload.clients=1", "workload.max_clients=1")
+def test_the_wait_behind_earlier_requests_counts(run_writes):
+    calls = run_writes("workload.clients=1", "workload.max_clients=1")
     for position, call in enumerate(calls, start=1):
-        assert call.due_ns + call.latency_ns >= calls[0].due_ns + position * 20 * MS
+        assert call.due_ns + call.latency_ns >= calls[0].due_ns + position * SERVER_MS * NS_PER_MS
 
 
 @pytest.mark.conformance
-def test_the_wait_for_a_connection_of_the_adapter_counts(calls_with, tmp_path):
-    (tmp_path / "slow.py").write_text(ONE_CONNECTION)
-    first, _, last = calls_with('system.service={ kind = "slow.py" }')
-    assert last.due_ns + last.latency_ns >= first.due_ns + (3 * 20 - 5) * MS
+def test_the_wait_for_a_connection_of_the_adapter_counts(run_writes, tmp_path):
+    (tmp_path / "slow.py").write_text(SLOW_SYSTEM_WITH_ONE_CLIENT)
+    first, _, last = run_writes('system.service={ kind = "slow.py" }')
+    assert last.due_ns + last.latency_ns >= first.due_ns + (3 * SERVER_MS - MAX_OVERHEAD_MS) * NS_PER_MS
 
 
-def test_a_delay_on_the_links_of_clients_counts(calls_with):
-    calls = calls_with('faults=[{ kind = "delay", amount = "50ms", match = { message = "write" }, at = "0s" }]')
-    assert min(call.latency_ns for call in calls) >= (20 + 50) * MS
-
-
-@pytest.mark.conformance
-def test_the_wait_for_a_frozen_server_counts(calls_with):
-    for call in calls_with('faults=[{ kind = "pause", target = "n1", at = "0s", duration = "800ms" }]'):
-        assert call.due_ns + call.latency_ns >= (800 - 5) * MS  # The way to the server is overhead: at most 5 ms.
+def test_a_delay_on_the_links_of_clients_counts(run_writes):
+    delay_ms = 50
+    delay = f'{{ kind = "delay", amount = "{delay_ms}ms", match = {{ message = "write" }}, at = "0s" }}'
+    calls = run_writes(f"faults=[{delay}]")
+    assert min(call.latency_ns for call in calls) >= (delay_ms + SERVER_MS) * NS_PER_MS
 
 
 @pytest.mark.conformance
-def test_a_latency_that_the_file_asks_for_counts_in_both_directions(calls_with):
-    assert min(call.latency_ns for call in calls_with("network.latency=30ms")) >= (30 + 20 + 30) * MS
+def test_the_wait_for_a_frozen_server_counts(run_writes):
+    pause_ms = 800
+    pause = f'{{ kind = "pause", target = "n1", at = "0s", duration = "{pause_ms}ms" }}'
+    for call in run_writes(f"faults=[{pause}]"):
+        assert call.due_ns + call.latency_ns >= (pause_ms - MAX_OVERHEAD_MS) * NS_PER_MS
+
+
+@pytest.mark.conformance
+def test_a_latency_that_the_file_asks_for_counts_in_both_directions(run_writes):
+    one_way_ms = 30
+    calls = run_writes(f"network.latency={one_way_ms}ms")
+    assert min(call.latency_ns for call in calls) >= (one_way_ms + SERVER_MS + one_way_ms) * NS_PER_MS

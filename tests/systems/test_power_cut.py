@@ -1,27 +1,39 @@
-"""Power cuts on the FUSE disk. The experiment redis-sentinel/power-cut covers the ext4 disk.
+"""A power cut on the FUSE disk keeps what was synced, and discards the rest.
 
-Only root gets the ext4 disk, so these tests pretend to be an ordinary user.
+Root would get the ext4 disk, which the experiment redis-sentinel/power-cut covers. So these tests pretend to be an
+ordinary user.
 """
 
 import os
 
 import pytest
 
-from chaosctl.errors import Missing
-from chaosctl.linux.power_cut import cut_power, disks
+from chaosctl.errors import MissingRequirement
+from chaosctl.linux.power_cut import cut_power, mount_power_cut_disks
+
+ORDINARY_UID = 1000
+
+
+@pytest.fixture(autouse=True)
+def as_ordinary_user(monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: ORDINARY_UID)
 
 
 @pytest.fixture
-def folder(tmp_path, monkeypatch):
-    """Return a folder on a disk that can lose power."""
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+def folder(tmp_path):
+    """Yield a folder on a disk that can lose power."""
     folder = tmp_path / "data"
     folder.mkdir()
     try:
-        with disks([folder]):
+        with mount_power_cut_disks([folder]):
             yield folder
-    except Missing as missing:
+    except MissingRequirement as missing:
         pytest.skip(str(missing))
+
+
+def sync_file(path):
+    with path.open("r+b") as file:
+        os.fsync(file.fileno())
 
 
 @pytest.mark.processes
@@ -32,10 +44,12 @@ def test_a_power_cut_leaves_what_was_synced(folder):
         log.write(b" and not synced")
     (folder / "log").rename(folder / "log.1")
     (folder / "new").write_text("not synced")
-    direct = os.open(folder / "direct", os.O_CREAT | os.O_WRONLY | os.O_DSYNC)
-    os.write(direct, b"synced")
-    os.close(direct)
+    always_synced = os.open(folder / "direct", os.O_CREAT | os.O_WRONLY | os.O_DSYNC)
+    os.write(always_synced, b"synced")
+    os.close(always_synced)
+
     cut_power(folder)
+
     assert {path.name: path.read_text() for path in folder.iterdir()} == {
         "log.1": "synced",
         "new": "",
@@ -44,15 +58,9 @@ def test_a_power_cut_leaves_what_was_synced(folder):
 
 
 def test_a_machine_that_permits_no_power_cut_says_what_to_install(tmp_path, monkeypatch):
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr("chaosctl.linux.power_cut.find_program", lambda _name: "")
-    with pytest.raises(Missing, match="apt-get install fuse3"), disks([tmp_path]):
+    with pytest.raises(MissingRequirement, match="apt-get install fuse3"), mount_power_cut_disks([tmp_path]):
         pass
-
-
-def _sync(path):
-    with path.open("r+b") as file:
-        os.fsync(file.fileno())
 
 
 @pytest.mark.processes
@@ -61,16 +69,19 @@ def test_a_power_cut_brings_back_nothing_that_was_truncated_before_a_sync(folder
     emptied = folder / "emptied"
     for path in (regrown, emptied):
         path.write_bytes(b"old")
-        _sync(path)
+        sync_file(path)
     os.truncate(regrown, 0)
     os.truncate(regrown, 3)
     emptied.write_bytes(b"")
     for path in (regrown, emptied):
-        _sync(path)
+        sync_file(path)
         with path.open("ab") as file:
             file.write(b"not synced")
+
     cut_power(folder)
-    assert (regrown.read_bytes(), emptied.read_bytes()) == (bytes(3), b"")
+
+    assert regrown.read_bytes() == b"\0\0\0"
+    assert emptied.read_bytes() == b""
 
 
 @pytest.mark.processes
@@ -80,6 +91,8 @@ def test_a_hard_link_keeps_only_synced_data(folder, is_synced):
     os.link(folder / "draft", folder / "final")
     (folder / "draft").unlink()
     if is_synced:
-        _sync(folder / "final")
+        sync_file(folder / "final")
+
     cut_power(folder)
+
     assert (folder / "final").read_text() == ("data" if is_synced else "")

@@ -11,6 +11,7 @@ SHORT_LIVED_CHILDREN = "for round in $(seq 300); do (/bin/true & /bin/true & wai
 
 
 def test_reading_a_tree_tolerates_exiting_processes():
+    """Processes vanish from /proc between any two reads, which must never raise."""
     with subprocess.Popen(["sh", "-c", SHORT_LIVED_CHILDREN]) as shell:
         while shell.poll() is None:
             descendants(shell.pid)
@@ -19,8 +20,11 @@ def test_reading_a_tree_tolerates_exiting_processes():
 
 def test_a_signal_reaches_every_descendant():
     script = "(sleep 1000 & sleep 1000 & wait) & wait"
+    descendant_count = 3  # A subshell with two children.
     with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as shell:
-        wait_until(lambda: len(descendants(shell.pid)) >= 3)
+        wait_until(lambda: len(descendants(shell.pid)) >= descendant_count)
+
         signal_tree(shell.pid, signal.SIGKILL)
+
         shell.communicate(timeout=HANG_TIMEOUT_S)  # A surviving descendant would keep stdout open.
         assert shell.returncode == -signal.SIGKILL

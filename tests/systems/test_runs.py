@@ -16,13 +16,14 @@ import pytest
 
 from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.errors import RunError
+from chaosctl.units import NS_PER_S
 from tests.conftest import IS_FULL
-from tests.runtimes.leftovers import MARK, left_after
+from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 KVD = EXAMPLES / "kvd"
 
-BYPASSES_PROXY = """
+PROXY_BYPASSING_LAUNCHER = """
 import os, pathlib, sys, time
 program, listen, data = sys.argv[1:]
 known = pathlib.Path(data).parents[1] / "known"  # Nodes exchange their real addresses through this folder.
@@ -34,7 +35,7 @@ options = ["--listen", listen, "--peers", ",".join(others), "--data", data, "--m
 os.execvp("python3", ["python3", program, *options])
 """
 
-SHORT_RUN = (
+SHORT_RUN_OVERRIDES = (
     "duration=4s",
     "workload.rate=25",
     "workload.clients=3",  # Few clients and a long timeout, so that a slow machine keeps up.
@@ -43,6 +44,8 @@ SHORT_RUN = (
     'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "500ms", duration = "3s" }]',
 )
 """One isolation in place of the default plan, which `make conformance` waits for."""
+
+DURATION_OVERRIDES = () if IS_FULL else SHORT_RUN_OVERRIDES
 
 LOCK_CHECKS = {"mutual-exclusion", "fencing-tokens", "free-lock-granted"}
 
@@ -53,14 +56,14 @@ pytestmark = pytest.mark.processes
 def run_example(tmp_path, monkeypatch):
     """Run a file of the example with overrides; in the end no process of it may be left."""
     mark = uuid.uuid4().hex
-    monkeypatch.setenv(MARK, mark)
+    monkeypatch.setenv(MARK_VARIABLE, mark)
 
     def run(name, *overrides):
         plan = load_plan(EXAMPLES / name, seed=1, overrides=overrides, simulate=False)
         return run_one(plan, tmp_path, simulate=False)
 
     yield run
-    assert left_after(mark) == []
+    assert wait_for_leftovers(mark) == []
 
 
 @pytest.mark.scaled
@@ -72,26 +75,27 @@ def run_example(tmp_path, monkeypatch):
     ],
 )
 def test_only_majority_writes_survive_a_partition(run_example, name, valid):
-    assert (
-        run_example(f"kvd/{name}.toml", *(() if IS_FULL else SHORT_RUN)).verdict.checks["linearizable"].valid == valid
-    )
+    verdict = run_example(f"kvd/{name}.toml", *DURATION_OVERRIDES).verdict
+    assert verdict.checks["linearizable"].valid == valid
 
 
 @pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("name", "failed"),
+    ("name", "may_fail"),
     [
         ("bank", {"ack-truth"}),
         pytest.param("lock", LOCK_CHECKS, marks=pytest.mark.conformance),
         pytest.param("bank-no-failover", set(), marks=pytest.mark.conformance),
     ],
 )
-def test_two_primaries_fail_the_checks(run_example, name, failed):
-    checks = run_example(f"failover/{name}.toml", *(() if IS_FULL else SHORT_RUN)).verdict.checks
-    found = {name for name, check in checks.items() if check.valid == "fail"}
-    assert found <= failed
-    assert bool(found) == bool(failed)
+def test_two_primaries_fail_the_checks(run_example, name, may_fail):
+    """Which of the checks in `may_fail` fail depends on timing, but at least one must."""
+    checks = run_example(f"failover/{name}.toml", *DURATION_OVERRIDES).verdict.checks
+
+    failed = {check_name for check_name, check in checks.items() if check.valid == "fail"}
+    assert failed <= may_fail
+    assert bool(failed) == bool(may_fail)
 
 
 @pytest.mark.thorough
@@ -106,9 +110,9 @@ def test_a_crashed_service_comes_back_with_its_data(run_example):
 @pytest.mark.thorough
 def test_bypassing_the_proxy_makes_the_verdict_unknown(run_example, tmp_path):
     program = tmp_path / "avoids.py"
-    program.write_text(BYPASSES_PROXY)
-    words = [program, KVD / "kvd.py", "{listen:8080}", "{data}"]
-    start = f"system.service.start={json.dumps(['python3', *map(str, words)])}"
+    program.write_text(PROXY_BYPASSING_LAUNCHER)
+    command = ["python3", str(program), str(KVD / "kvd.py"), "{listen:8080}", "{data}"]
+    start = f"system.service.start={json.dumps(command)}"
     partition = '[{ kind = "partition", shape = "isolate", target = "n1", at = "1s", duration = "1s" }]'
     verdict = run_example("kvd/majority.toml", start, "duration=3s", f"faults={partition}").verdict
     assert verdict.verdict == "unknown"
@@ -120,8 +124,8 @@ def running_store(tmp_path):
     """Start the store outside chaosctl, and yield its URL."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
-    words = [sys.executable, KVD / "kvd.py", "--listen", address, "--peers", address, "--data", tmp_path]
-    with subprocess.Popen(words) as process:
+    command = [sys.executable, KVD / "kvd.py", "--listen", address, "--peers", address, "--data", tmp_path]
+    with subprocess.Popen(command) as process:
         yield f"http://{address}"
         process.kill()
 
@@ -170,7 +174,7 @@ class Store(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("", int(sys.argv[1])), Store).serve_forever()
 """
 
-WRAPPING_FILE = """
+WRAPPING_EXPERIMENT = """
 name = "wrapping"
 duration = "300ms"
 faults = []
@@ -182,25 +186,35 @@ ready = "http://{listen:80}/"
 operations.read = { get = "/{key}", answer = "items.0.data", missing = "absent" }
 operations.write = { get = "/{key}/{value}" }
 operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
-""".replace("LONG", "x" * 300)
+""".replace("LONG", "x" * 300)  # An argument that is too long to be a file name.
 
 
 @pytest.mark.parametrize(
-    ("right", "wrong", "message"),
+    ("operation", "message"),
     [
-        ("0.data", "0.version", 'Did you mean answer = "items.0.data"'),
-        ("0.data", "0.date", '"version": 1.*Did you mean answer = "items.0.data"'),
-        (', missing = "absent"', "", 'set missing = "absent"'),
-        (", success.done = true", "", "Say which body means success"),
-        ("success.done", "success.dome", "Correct `success`"),
+        pytest.param(
+            'read={ get = "/{key}", answer = "items.0.version", missing = "absent" }',
+            'Did you mean answer = "items.0.data"',
+            id="wrong-field",
+        ),
+        pytest.param(
+            'read={ get = "/{key}", answer = "items.0.date", missing = "absent" }',
+            '"version": 1.*Did you mean answer = "items.0.data"',
+            id="misspelt-field",
+        ),
+        pytest.param('read={ get = "/{key}", answer = "items.0.data" }', 'set missing = "absent"', id="no-missing"),
+        pytest.param('cas={ get = "/{key}/{from}/{to}" }', "Say which body means success", id="no-success"),
+        pytest.param(
+            'cas={ get = "/{key}/{from}/{to}", success.dome = true }', "Correct `success`", id="misspelt-success"
+        ),
     ],
 )
-def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, right, wrong, message):
+def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, operation, message):
     monkeypatch.setattr("chaosctl.runner.preflight.READ_RETRY_S", 0)
     (tmp_path / "store.py").write_text(WRAPPING_STORE)
-    (tmp_path / "store.toml").write_text(WRAPPING_FILE.replace(right, wrong))
+    (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
     with pytest.raises(RunError, match=message):
-        run_example(tmp_path / "store.toml")
+        run_example(tmp_path / "store.toml", f"system.service.operations.{operation}")
 
 
 @pytest.mark.thorough
@@ -229,12 +243,13 @@ def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_e
 
 def test_a_service_that_ignores_sigterm_serves_until_it_is_killed(run_example, tmp_path):
     (tmp_path / "store.py").write_text(f"import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN){WRAPPING_STORE}")
-    (tmp_path / "store.toml").write_text(WRAPPING_FILE)
+    (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
     crash = 'kind = "crash", target = "n1", at = "10ms", restart_after = "10ms", signal = "TERM", kill_after = "1s"'
     recording = run_example(tmp_path / "store.toml", f"faults=[{{ {crash} }}]").recording
-    killed, restarted = [event for event in recording.events if event.event in ("killed", "started")][1:]
+
+    _first_start, killed, restarted = [event for event in recording.events if event.event in ("killed", "started")]
     assert (killed.event, restarted.event) == ("killed", "started")
-    kill_after_ns = 1e9
+    kill_after_ns = 1 * NS_PER_S
     well_after_sigterm_ns = kill_after_ns / 10
     assert killed.time >= kill_after_ns
     assert any(row.type == "ok" and well_after_sigterm_ns < row.time < killed.time for row in recording.operations)

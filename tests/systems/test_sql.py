@@ -1,7 +1,6 @@
 """Which database errors make a transaction failed, and which make it indeterminate.
 
-SQLite stands in for a server. A failing rollback stands for a lost connection. DESCRIPTION is a user's file
-that describes this system.
+SQLite stands in for a server. If the rollback after an error fails too, the connection counts as lost.
 """
 
 import sqlite3
@@ -10,61 +9,74 @@ from contextlib import closing
 import pytest
 
 from chaosctl.adapter.driver import Instructions, SystemDriver
-from chaosctl.systems.system import Indeterminate, Node, Refused
+from chaosctl.systems.system import Indeterminate, Refused, ServerNode
+
+READ = {"type": "read", "msg_id": 1}
 
 DESCRIPTION = f"""
 from chaosctl.systems.sql import SqlSystem
-from {__name__} import Connection
+from {__name__} import FlakyConnection
 
-class Fake(SqlSystem):
+class Flaky(SqlSystem):
     ports = (1,)
-    connect = lambda self: Connection()
+
+    def connect(self):
+        return FlakyConnection()
 """
+"""A user's file that describes the system."""
 
 
-class Connection(sqlite3.Connection):
-    """Fails at the steps in `fails`; each new connection empties it, as after a restart of the server."""
+class FlakyConnection(sqlite3.Connection):
+    """Raises at the `failing_steps`. A new connection works again, as after a restart of the server."""
 
-    fails: frozenset[str] = frozenset()
+    failing_steps: frozenset[str] = frozenset()
 
     def __init__(self):
         super().__init__(":memory:")
-        Connection.fails = frozenset()
+        FlakyConnection.failing_steps = frozenset()
         self.execute("CREATE TABLE elements (element int)")
 
     def cursor(self):
-        self._fail("work")
+        self._raise_if_failing("statement")
         return closing(super().cursor())
 
     def commit(self):
-        self._fail("commit")
+        self._raise_if_failing("commit")
         super().commit()
 
     def rollback(self):
-        self._fail("rollback")
+        self._raise_if_failing("rollback")
         super().rollback()
 
-    def _fail(self, step):
-        if step in self.fails:
+    def _raise_if_failing(self, step):
+        if step in self.failing_steps:
             raise sqlite3.OperationalError(step)
 
 
-@pytest.mark.parametrize(
-    ("fails", "raised"),
-    [
-        ({"work"}, Refused),
-        ({"commit"}, Refused),
-        ({"work", "rollback"}, Refused),
-        ({"commit", "rollback"}, Indeterminate),
-    ],
-)
-def test_only_a_disconnect_during_commit_is_indeterminate(tmp_path, fails, raised):
-    (tmp_path / "fake.py").write_text(DESCRIPTION)
-    node = Node("n1", ["n1"], str(tmp_path), {}, {})
-    fake = SystemDriver(Instructions(str(tmp_path / "fake.py"), {}, node, [], 1, 1))
-    assert fake.do({"type": "read", "msg_id": 1}) == []
-    Connection.fails = frozenset(fails)
-    with pytest.raises(raised):
-        fake.do({"type": "read", "msg_id": 2})
-    if "rollback" in fails:
-        assert fake.do({"type": "read", "msg_id": 3}) == []  # Through a new connection.
+@pytest.fixture
+def driver(tmp_path):
+    """Return a driver that already has a working connection."""
+    file = tmp_path / "flaky.py"
+    file.write_text(DESCRIPTION)
+    node = ServerNode(name="n1", names=["n1"], folder=str(tmp_path), listening={}, addresses={})
+    driver = SystemDriver(
+        Instructions(kind=str(file), options={}, node=node, namespaces=[], start_timeout=1, timeout=1)
+    )
+    assert driver.perform(READ) == []
+    return driver
+
+
+@pytest.mark.parametrize("step", ["statement", "commit"])
+def test_an_error_on_a_working_connection_is_a_definite_failure(driver, step):
+    FlakyConnection.failing_steps = frozenset({step})
+    with pytest.raises(Refused):
+        driver.perform(READ)
+
+
+@pytest.mark.parametrize(("step", "error"), [("statement", Refused), ("commit", Indeterminate)])
+def test_a_lost_connection_is_indeterminate_only_during_the_commit_and_is_replaced(driver, step, error):
+    FlakyConnection.failing_steps = frozenset({step, "rollback"})
+    with pytest.raises(error):
+        driver.perform(READ)
+
+    assert driver.perform(READ) == []

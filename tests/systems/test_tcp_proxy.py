@@ -1,28 +1,38 @@
 """The TCP proxy is transparent without faults, and applies each fault only while it is active.
 
-`place.inside` is the address at which n2 really listens, and `place.outside` leads there through the proxy. A
-fault is an `Effect`, whose first argument selects traffic, starting with its source. Delays are in seconds, and
-tests skip them with `clock.skipped_s`.
+The test process plays both ends: it connects as n1, and listens as n2. A fault is an `Effect`, whose first argument
+selects the traffic that it affects. Tests skip long delays by moving the clock forward.
 """
 
 import os
 import socket
 import struct
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from random import Random
 from types import SimpleNamespace
+from typing import Literal, NamedTuple
 
 import pytest
 import trio
 
-from chaosctl.experiment.model import Network as NetworkModel
-from chaosctl.linux.namespaces import why_not
-from chaosctl.linux.tcp_proxy import HOST, MAX_GUESSES, TcpProxy
+from chaosctl.experiment.model import NetworkTable
+from chaosctl.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.linux.ports import PortMapping, split_address
+from chaosctl.linux.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
+from chaosctl.linux.tcp_proxy import HOST, TcpProxy
+from chaosctl.network.effect import Effect
 from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.network import Effect, Network
+from chaosctl.network.network import Network
+from chaosctl.units import to_ns
 from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = pytest.mark.trio
+
+
+POLL_S = 0.001
+LONG_DELAY_S = 3600
+CONVERSATIONS = 60
 
 
 class Clock:
@@ -31,76 +41,115 @@ class Clock:
     skipped_s = 0
 
     def now_ns(self) -> int:
-        return round((trio.current_time() + self.skipped_s) * 1e9)
+        return to_ns(trio.current_time() + self.skipped_s)
 
     async def sleep_until(self, time_ns: int) -> None:
-        await until(lambda: self.now_ns() >= time_ns)
+        await wait_for(lambda: self.now_ns() >= time_ns)
 
 
-async def until(condition):
-    while not condition():  # noqa: ASYNC110 - the proxy has no events for tests.
-        await trio.sleep(0.001)
+@dataclass
+class Cluster:
+    """A running proxy, and the port of n2."""
+
+    network: Network
+    clock: Clock
+    reports: list[str]
+    port: PortMapping
+    listener: trio.SocketListener
+
+    def connect(self):
+        """Connect to n2 through the proxy."""
+        return as_stream(connect(self.port.outside))
+
+    async def accept(self):
+        """Return n2's end of the next connection."""
+        return await self.listener.accept()
+
+
+class Received(NamedTuple):
+    """What one end has read, and the state of the connection after that."""
+
+    data: bytes
+    state: Literal["open", "closed", "reset"]
 
 
 @asynccontextmanager
-async def cluster(labeller=None):
-    """Yield three nodes. This process connects as n1, and listens as n2."""
-    network = Network(NetworkModel(), {}, Random(1))
+async def proxied_cluster(labeller=None):
+    network = Network(NetworkTable(), {}, Random(1))
     clock = Clock()
     reports = []
+
+    def root_pids():
+        return {"n1": os.getpid()}
+
+    def report(_node, problem):
+        reports.append(problem)
+
     with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(HANG_TIMEOUT_S):
-        place = proxy.places["n2", 80]
-        (listener,) = await trio.open_tcp_listeners(place.number, host=HOST)
+        port = proxy.port_mappings["n2", 80]
+        (listener,) = await trio.open_tcp_listeners(split_address(port.inside).port, host=HOST)
         async with listener, trio.open_nursery() as nursery:
-            nursery.start_soon(
-                proxy.carry, network, clock, lambda: {"n1": os.getpid()}, lambda _, why: reports.append(why), labeller
-            )
-            yield SimpleNamespace(network=network, clock=clock, reports=reports, place=place, accept=listener.accept)
+            nursery.start_soon(proxy.carry, network, clock, root_pids, report, labeller)
+            yield Cluster(network, clock, reports, port, listener)
             nursery.cancel_scope.cancel()
 
 
+def all_traffic(_source, _dest, _message_type):
+    return True
+
+
+def traffic_from(node):
+    return lambda source, _dest, _message_type: source == node
+
+
+async def wait_for(condition):
+    while not condition():  # noqa: ASYNC110 - the proxy has no events for tests.
+        await trio.sleep(POLL_S)
+
+
 def connect(address):
-    """Return a connection, before the proxy has had a turn to look at it."""
-    return socket.create_connection((HOST, int(address.split(":")[1])))
+    """Return a blocking socket, before the proxy has had a turn to look at its connection."""
+    return socket.create_connection(split_address(address))
 
 
-def stream_of(raw):
-    return trio.SocketStream(trio.socket.from_stdlib_socket(raw))
+def as_stream(sock):
+    return trio.SocketStream(trio.socket.from_stdlib_socket(sock))
 
 
-def end(raw, how):
+def end_connection(sock, how):
     """End a connection by "half-close", "close" or "reset". Closing with a linger time of 0 sends a reset."""
     if how == "half-close":
-        raw.shutdown(socket.SHUT_WR)
+        sock.shutdown(socket.SHUT_WR)
         return
     if how == "reset":
-        raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    raw.close()
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    sock.close()
 
 
 async def receive(stream, size=float("inf")):
-    """Read `size` bytes, or to the end. Return the data and the state: "open", "closed" or "reset"."""
+    """Read `size` bytes, or to the end."""
     data = b""
     try:
         while len(data) < size:
-            if not (more := await stream.receive_some()):
-                return data, "closed"
-            data += more
+            chunk = await stream.receive_some()
+            if not chunk:
+                return Received(data, "closed")
+            data += chunk
     except trio.BrokenResourceError:
-        return data, "reset"
-    return data, "open"
+        return Received(data, "reset")
+    return Received(data, "open")
 
 
-async def conversation(nodes, address, random):
+async def converse(cluster, address, random):
     """Return what both sides see of random writes, half-closes, closes and resets."""
     endings = ["half-close", "close", "reset"]
-    writer = stream_of(connect(address))
+    writer = as_stream(connect(address))
     reader = None  # Accepted only when needed, so that a client may finish before that.
     seen = []
 
     # The two sides take turns to send.
     for _ in range(random.choice([0, 0, 1, 2, 5])):
-        reader = reader or await nodes.accept()
+        reader = reader or await cluster.accept()
         data = random.randbytes(random.choice([1, 1000, 300_000]))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(writer.send_all, data)
@@ -112,8 +161,8 @@ async def conversation(nodes, address, random):
         for _ in range(random.randrange(4)):
             os.write(writer.socket.fileno(), random.randbytes(random.randint(1, 2000)))
         how = random.choice(endings)
-        end(writer.socket, how)
-        reader = reader or await nodes.accept()
+        end_connection(writer.socket, how)
+        reader = reader or await cluster.accept()
         seen.append(await receive(reader))
         if how != "half-close":
             break
@@ -124,86 +173,100 @@ async def conversation(nodes, address, random):
 
 
 async def test_the_proxy_is_transparent_without_faults():
-    async with cluster() as nodes:
-        for seed in range(60):
-            direct = await conversation(nodes, nodes.place.inside, Random(seed))
-            assert await conversation(nodes, nodes.place.outside, Random(seed)) == direct, seed
+    async with proxied_cluster() as cluster:
+        for seed in range(CONVERSATIONS):
+            direct = await converse(cluster, cluster.port.inside, Random(seed))
+            proxied = await converse(cluster, cluster.port.outside, Random(seed))
+            assert proxied == direct, seed
 
 
 async def test_the_last_answer_arrives_before_the_reset():
-    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client:
-        nodes.network.add_effect(Effect(lambda source, *_: source == "n2", delay=lambda _: 0.05))
-        async with await nodes.accept() as server:
+    async with proxied_cluster() as cluster, cluster.connect() as client:
+        cluster.network.add_effect(Effect(traffic_from("n2"), delay=lambda _: 0.05))
+        async with await cluster.accept() as server:
             await server.send_all(b"too large")
+
+        # The server has closed early, as after status 413. Further data makes its socket send a reset.
         with suppress(trio.BrokenResourceError):
             while True:
                 await client.send_all(b"more")
-                await trio.sleep(0.001)
-        assert (await receive(client))[0] == b"too large"
+                await trio.sleep(POLL_S)
+
+        assert (await receive(client)).data == b"too large"
 
 
 async def test_a_delay_does_not_grow_on_a_busy_connection():
-    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
-        delay = Effect(lambda *_: True, delay=lambda _: 1000)
-        nodes.network.add_effect(delay)
-        for count in range(1, 101):
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        delay = Effect(all_traffic, delay=lambda _: LONG_DELAY_S)
+        cluster.network.add_effect(delay)
+        segments = 100
+        for count in range(1, segments + 1):
             await client.send_all(b".")
-            await until(lambda count=count: delay.touched == count)
+            await wait_for(lambda count=count: delay.affected_count == count)
         assert not server.socket.is_readable()
-        nodes.clock.skipped_s = 1000
-        assert await receive(server, 100) == (b"." * 100, "open")
+
+        cluster.clock.skipped_s = LONG_DELAY_S
+        assert await receive(server, segments) == Received(b"." * segments, "open")
 
 
 async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
-    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
-        began = trio.current_time()
-        limit = Effect(lambda *_: True, bandwidth=100)
-        nodes.network.add_effect(limit)
-        await client.send_all(bytes(30_000))  # Five minutes at this rate.
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        started_s = trio.current_time()
+        bytes_per_second = 100
+        total_bytes = 300 * bytes_per_second  # Five minutes at this rate.
+        limit = Effect(all_traffic, bandwidth=bytes_per_second)
+        cluster.network.add_effect(limit)
+
+        await client.send_all(bytes(total_bytes))
         await client.send_eof()
         early, _ = await receive(server, 20)
-        assert len(early) <= 100 * (trio.current_time() - began)
-        nodes.network.remove_effect(limit, nodes.clock.now_ns())
-        assert await receive(server) == (bytes(30_000 - len(early)), "closed")
+        assert len(early) <= bytes_per_second * (trio.current_time() - started_s)
+
+        cluster.network.remove_effect(limit, cluster.clock.now_ns())
+        assert await receive(server) == Received(bytes(total_bytes - len(early)), "closed")
 
 
 async def test_an_unidentified_sender_is_partitioned_and_reported():
-    async with cluster() as nodes:
-        partition = Effect(lambda source, *_: source == "n1", cut=True)
-        nodes.network.add_effect(partition)
-        for _ in range(MAX_GUESSES + 1):
-            with connect(nodes.place.outside) as client:
+    async with proxied_cluster() as cluster:
+        partition = Effect(traffic_from("n1"), cut=True)
+        cluster.network.add_effect(partition)
+        for _ in range(MAX_AMBIGUOUS_CONNECTIONS + 1):
+            with connect(cluster.port.outside) as client:  # Closed before the proxy can see who opened it.
                 client.sendall(b"gossip")
-        await until(lambda: any('network = "packets"' in why for why in nodes.reports))
+
+        await wait_for(lambda: any('network = "packets"' in why for why in cluster.reports))
         with pytest.raises(trio.TooSlowError), trio.fail_after(0.1):
-            await nodes.accept()
-        nodes.network.remove_effect(partition, nodes.clock.now_ns())
-        async with await nodes.accept() as server:
-            assert await receive(server) == (b"gossip", "closed")
+            await cluster.accept()
+
+        cluster.network.remove_effect(partition, cluster.clock.now_ns())
+        async with await cluster.accept() as server:
+            assert await receive(server) == Received(b"gossip", "closed")
 
 
-@pytest.mark.parametrize(("loses_power", "seen"), [(False, (b"written", "closed")), (True, (b"", "reset"))])
-async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power, seen):
+@pytest.mark.parametrize(
+    ("loses_power", "expected"), [(False, Received(b"written", "closed")), (True, Received(b"", "reset"))]
+)
+async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power, expected):
     """A killed process is another matter: its operating system still sends what it has written."""
-    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
-        partition = Effect(lambda *_: True, cut=True)
-        nodes.network.add_effect(partition)
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        partition = Effect(all_traffic, cut=True)
+        cluster.network.add_effect(partition)
         await client.send_all(b"written")
         await client.aclose()
         if loses_power:
-            nodes.network.cut_power("n1")
-        nodes.network.remove_effect(partition, nodes.clock.now_ns())
-        assert await receive(server) == seen
+            cluster.network.cut_power("n1")
+        cluster.network.remove_effect(partition, cluster.clock.now_ns())
+        assert await receive(server) == expected
 
 
 async def test_a_private_network_is_unreachable_from_outside():
-    if refused := why_not():
+    if refused := why_namespaces_are_forbidden():
         pytest.skip(refused)
     with TcpProxy(["n1"], [80], is_private=True) as proxy, pytest.raises(ConnectionRefusedError):
-        connect(proxy.places["n1", 80].outside)
+        connect(proxy.port_mappings["n1", 80].outside)
 
 
-class EachByte:
+class ByteLabeller:
     """A labeller for which each byte is a message, with its value as its id."""
 
     def open(self, *_ends):
@@ -218,15 +281,15 @@ class EachByte:
 
 
 async def test_a_delayed_message_holds_back_only_its_own_connection():
-    async with cluster(EachByte()) as nodes:
+    async with proxied_cluster(ByteLabeller()) as cluster:
         delay = Effect.on_message(ord("b"))
-        delay.delay = lambda _random: 3600
-        nodes.network.add_effect(delay)
-        async with stream_of(connect(nodes.place.outside)) as first, await nodes.accept() as held:
+        delay.delay = lambda _random: LONG_DELAY_S
+        cluster.network.add_effect(delay)
+        async with cluster.connect() as first, await cluster.accept() as held:
             await first.send_all(b"abc")
             assert await held.receive_some() == b"a"
-            async with stream_of(connect(nodes.place.outside)) as second, await nodes.accept() as other:
+            async with cluster.connect() as second, await cluster.accept() as other:
                 await second.send_all(b"x")
                 assert await other.receive_some() == b"x"
-            nodes.clock.skipped_s = 3600
-            assert await receive(held, 2) == (b"bc", "open")
+            cluster.clock.skipped_s = LONG_DELAY_S
+            assert await receive(held, 2) == Received(b"bc", "open")

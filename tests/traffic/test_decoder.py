@@ -4,11 +4,8 @@ A decoder turns the bytes of a connection into frames, each with a label such as
 labels, `!` marks a frame that commits, and `#` a frame that carries the followed request ID.
 """
 
-import ast
 import base64
 import tracemalloc
-from functools import cache
-from pathlib import Path
 from typing import NamedTuple
 from uuid import UUID
 
@@ -19,72 +16,34 @@ from hypothesis import strategies as st
 from chaosctl.traffic.decoder import Decoder
 from chaosctl.traffic.frame import Frame
 from chaosctl.traffic.ids import FollowedIds
+from chaosctl.traffic.stream import MAX_TABLE_ENTRIES
+from tests.traffic import wire
+from tests.traffic.wire import Traffic, Turn, client_sends, load_recording, server_kind_of, server_sends
 
-ID = "3f2b8c1e-7a4d-4e9b-b6c5-0d1e2f3a4b5c"
-IDS = FollowedIds([ID])
-POSTGRESQL_STARTUP = b"\0\0\0\x09\0\x03\0\0\0"
-AMQP_HEADER = b"AMQP\0\0\x09\x01"
-POSTGRESQL_SSL_REQUEST = bytes.fromhex("0000000804d2162f")
-MARIADB_LOGIN_WITH_COMPRESSION = b"\x20" + bytes(31)
-MARIADB_QUERY = b"\x03"
-TLS_HANDSHAKE = b"\x16\x03\x01"
+REQUEST_ID = "3f2b8c1e-7a4d-4e9b-b6c5-0d1e2f3a4b5c"
+FOLLOWED_IDS = FollowedIds([REQUEST_ID])
 
-
-class Turn(NamedTuple):
-    """Bytes that one side of a connection sends."""
-
-    from_client: bool
-    data: bytes
-
-
-Traffic = list[Turn]
-
-
-def client(data: bytes) -> Turn:
-    return Turn(from_client=True, data=data)
-
-
-def server(data: bytes) -> Turn:
-    return Turn(from_client=False, data=data)
-
-
-def protocol_of(recording_name: str) -> str:
-    return recording_name.partition("-")[0]
-
-
-@cache
-def recording(name: str) -> Traffic:
-    """Read a file with one turn per line: `>` if it is the client's, then a bytes literal."""
-    lines = (Path(__file__).parent / "recordings" / f"{name}.txt").read_text().splitlines()
-    return [Turn(from_client=line[0] == ">", data=ast.literal_eval(line[2:])) for line in lines]
+WHOLE_TURNS = 1_000_000
+"""A chunk size that splits nothing."""
 
 
 def decode(kind: str, traffic: Traffic) -> list[Frame]:
-    decoder = Decoder(kind, IDS)
+    decoder = Decoder(kind, FOLLOWED_IDS)
     frames = [frame for from_client, data in traffic for frame in decoder.feed(data, from_client=from_client)]
     assert decoder.unreadable is None
     return frames
 
 
-def show(frames: list[Frame]) -> list[str]:
-    """Labels, with `!` for a commit and `#` for the ID."""
+def marked_labels(frames: list[Frame]) -> list[str]:
+    """Return the labels, with `!` for a commit and `#` for the followed ID."""
     return [frame.label + "!" * frame.commits + "#" * len(frame.ids) for frame in frames]
 
 
-def postgresql(kind: bytes, body: bytes) -> bytes:
-    return kind + (len(body) + 4).to_bytes(4) + body
+# Recordings of real clients. Each lists labels that must occur in this order.
 
 
-def mariadb(sequence: int, payload: bytes) -> bytes:
-    return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload
-
-
-def amqp(kind: int, channel: int, payload: bytes) -> bytes:
-    return bytes([kind, 0, channel]) + len(payload).to_bytes(4) + payload + b"\xce"
-
-
-PAYMENT = ["INSERT payments#", "COMMIT (INSERT payments)!", "answer to COMMIT (INSERT payments)!"]
-REDIS = [
+PAYMENT_LABELS = ["INSERT payments#", "COMMIT (INSERT payments)!", "answer to COMMIT (INSERT payments)!"]
+REDIS_LABELS = [
     "EXEC (LPUSH jobs, SET order:*)!#",
     "answer to BRPOP jobs!#",
     "empty answer to BRPOP jobs!",
@@ -95,9 +54,9 @@ REDIS = [
     "message news#",
     "answer to GET order:*",
 ]
-STEPS = {
+EXPECTED_LABELS = {
     "postgresql-psycopg": [
-        *PAYMENT,
+        *PAYMENT_LABELS,
         "notification jobs#",
         "empty answer to SELECT payments",
         "error answer to SELECT nope",  # In a pipeline, whose rest gets no answer.
@@ -106,9 +65,9 @@ STEPS = {
         "answer to COPY payments!",
         "answer to DELETE payments!#",
     ],
-    "postgresql-asyncpg": [*PAYMENT, "answer to SELECT payments#", "empty answer to SELECT payments"],
-    "postgresql-pg": [*PAYMENT, "empty answer to BEGIN; DELETE payments; COMMIT (DELETE payments)!"],
-    "mariadb-pymysql": [*PAYMENT, "COMMIT", "ROLLBACK (DELETE payments)", "DELETE payments!"],
+    "postgresql-asyncpg": [*PAYMENT_LABELS, "answer to SELECT payments#", "empty answer to SELECT payments"],
+    "postgresql-pg": [*PAYMENT_LABELS, "empty answer to BEGIN; DELETE payments; COMMIT (DELETE payments)!"],
+    "mariadb-pymysql": [*PAYMENT_LABELS, "COMMIT", "ROLLBACK (DELETE payments)", "DELETE payments!"],
     "mariadb-mysql2": [
         "INSERT payments!#",
         "answer to SELECT payments#",
@@ -116,8 +75,8 @@ STEPS = {
         "error answer to SELECT payments; SELECT nope",
         "empty answer to SELECT payments",
     ],
-    "redis-resp2": REDIS,
-    "redis-resp3": REDIS,
+    "redis-resp2": REDIS_LABELS,
+    "redis-resp3": REDIS_LABELS,
     "rabbitmq-pika": [
         "publish orders!#",
         "answer to publish orders!#",
@@ -141,10 +100,10 @@ STEPS = {
 }
 
 
-@pytest.mark.parametrize("name", STEPS)
+@pytest.mark.parametrize("name", EXPECTED_LABELS)
 def test_the_steps_of_a_client_are_labelled_in_order(name: str) -> None:
-    labels = show(decode(protocol_of(name), recording(name)))
-    for step in STEPS[name]:  # Other labels may come between the steps.
+    labels = marked_labels(decode(server_kind_of(name), load_recording(name)))
+    for step in EXPECTED_LABELS[name]:  # Other labels may come between the steps.
         assert step in labels
         labels = labels[labels.index(step) + 1 :]
 
@@ -158,7 +117,7 @@ class Decoded(NamedTuple):
 
 def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> Decoded:
     """Feed `size` bytes at a time, and assert that the frames lie within their chunk and do not overlap."""
-    decoder = Decoder(kind, IDS)
+    decoder = Decoder(kind, FOLLOWED_IDS)
     frames = []
     for turn, (from_client, data) in enumerate(traffic):
         for offset in range(0, len(data), size):
@@ -168,11 +127,13 @@ def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> Decoded:
                 assert previous_end <= frame.start < frame.end <= len(chunk)
                 assert frame.label.isprintable()
                 previous_end = frame.end
-                frames.append(f"turn {turn}, end {offset + frame.end}, exchange {frame.exchange}: {show([frame])}")
+                frames.append(
+                    f"turn {turn}, end {offset + frame.end}, exchange {frame.exchange}: {marked_labels([frame])}"
+                )
     return Decoded(frames, decoder.unreadable)
 
 
-def damaged(turn: Turn, offset: int, damage: bytes) -> Turn:
+def damage_turn(turn: Turn, offset: int, damage: bytes) -> Turn:
     """Overwrite the bytes at `offset`. An empty `damage` deletes one byte."""
     end = offset + max(len(damage), 1)
     return Turn(turn.from_client, turn.data[:offset] + damage + turn.data[end:])
@@ -182,21 +143,24 @@ def damaged(turn: Turn, offset: int, damage: bytes) -> Turn:
 def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) -> None:
     @settings(max_examples=examples, deadline=None)
     @given(
-        name=st.sampled_from(list(STEPS)),
+        name=st.sampled_from(list(EXPECTED_LABELS)),
         size=st.integers(1, 50),
         damages=st.lists(st.binary(max_size=4), max_size=4),
         choices=st.data(),
     )
     def check(name: str, size: int, damages: list[bytes], choices: st.DataObject) -> None:
-        kind = protocol_of(name)
-        traffic = recording(name).copy()
+        kind = server_kind_of(name)
+        traffic = load_recording(name).copy()
         for damage in damages:
             index = choices.draw(st.integers(0, len(traffic) - 1))
             offset = choices.draw(st.integers(0, len(traffic[index].data)))
-            traffic[index] = damaged(traffic[index], offset, damage)
-        assert decode_in_chunks(kind, traffic, size) == decode_in_chunks(kind, traffic, 1_000_000)
+            traffic[index] = damage_turn(traffic[index], offset, damage)
+        assert decode_in_chunks(kind, traffic, size) == decode_in_chunks(kind, traffic, WHOLE_TURNS)
 
     check()
+
+
+# Made-up traffic.
 
 
 @pytest.mark.parametrize(
@@ -221,99 +185,116 @@ def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) 
     ],
 )
 def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
-    frames = decode("postgresql", [client(POSTGRESQL_STARTUP + postgresql(b"Q", query.encode() + b"\0"))])
-    assert show(frames) == ([label] if label else [])
+    message = wire.postgresql_message(b"Q", query.encode() + b"\0")
+    frames = decode("postgresql", [client_sends(wire.POSTGRESQL_STARTUP + message)])
+    assert marked_labels(frames) == ([label] if label else [])
 
 
 def test_mariadb_has_its_own_quotes() -> None:
-    query = MARIADB_QUERY + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
-    login = recording("mariadb-pymysql")[:3]
-    frames = decode("mariadb", [*login, client(mariadb(0, query))])
-    assert show(frames) == ["SELECT orders"]
+    query = wire.MARIADB_QUERY + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
+    greeting, login, login_ok, *_ = load_recording("mariadb-pymysql")
+    frames = decode("mariadb", [greeting, login, login_ok, client_sends(wire.mariadb_packet(query))])
+    assert marked_labels(frames) == ["SELECT orders"]
 
 
-@pytest.mark.parametrize("value", [ID, "17", "V1StGXR8_word-myT", "ann@example.org", "deadbeef", "kQzXwPLmnR"])
+@pytest.mark.parametrize("value", [REQUEST_ID, "17", "V1StGXR8_word-myT", "ann@example.org", "deadbeef", "kQzXwPLmnR"])
 def test_values_in_a_path_are_masked(value: str) -> None:
     request = f"GET /v1/line-items/{value}?token=secret HTTP/1.0\r\n\r\n"
-    assert decode("http", [client(request.encode())])[0].label == "GET /v1/line-items/*"
+    assert decode("http", [client_sends(request.encode())])[0].label == "GET /v1/line-items/*"
 
 
 def test_a_pipelined_commit_ends_at_its_execute_and_shares_the_exchange_of_its_writes() -> None:
-    def request(query: bytes) -> bytes:
-        parse = postgresql(b"P", b"\0%b\0\0\0" % query)
-        bind = postgresql(b"B", bytes(8))
-        execute = postgresql(b"E", bytes(5))
-        return parse + bind + execute
+    statements = (b"BEGIN", b"DELETE FROM a", b"COMMIT", b"DELETE FROM b")
+    requests = [wire.postgresql_extended_query(statement) for statement in statements]
+    sync = wire.postgresql_message(b"S", b"")
+    data = wire.POSTGRESQL_STARTUP + b"".join(requests) + sync
 
-    requests = [request(query) for query in (b"BEGIN", b"DELETE FROM a", b"COMMIT", b"DELETE FROM b")]
-    sync = postgresql(b"S", b"")
-    data = POSTGRESQL_STARTUP + b"".join(requests) + sync
-    frames = decode("postgresql", [client(data)])
+    frames = decode("postgresql", [client_sends(data)])
+
     assert [data[frame.start : frame.end] for frame in frames] == requests
     assert [frame.exchange for frame in frames] == [1, 1, 1, 2]
 
 
 def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None:
-    def publish(channel: int, size: int) -> bytes:
-        method = amqp(1, channel, b"\0\x3c\0\x28\0\0\0\x04jobs\0")  # basic.publish to "jobs".
-        content_header = amqp(2, channel, b"\0\x3c\0\0" + size.to_bytes(8))
-        return method + content_header
+    middle = len(REQUEST_ID) // 2
+    data = (
+        wire.AMQP_HEADER
+        + wire.amqp_publish_to_jobs(channel=1, body_bytes=len(REQUEST_ID))
+        + wire.amqp_body(channel=1, text=REQUEST_ID[:middle])
+        + wire.amqp_publish_to_jobs(channel=2, body_bytes=0)
+        + wire.amqp_body(channel=1, text=REQUEST_ID[middle:])
+    )
 
-    def body(channel: int, text: str) -> bytes:
-        return amqp(3, channel, text.encode())
+    frames = decode("rabbitmq", [client_sends(data)])
 
-    frames = [
-        publish(channel=1, size=36),
-        body(channel=1, text=ID[:20]),
-        publish(channel=2, size=0),
-        body(channel=1, text=ID[20:]),
-    ]
-    data = AMQP_HEADER + b"".join(frames)
-    assert show(decode("rabbitmq", [client(data)])) == ["publish jobs!", "publish jobs!#"]
+    assert marked_labels(frames) == ["publish jobs!", "publish jobs!#"]
 
 
 def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:
     for padding in (b"x" * length for length in range(24)):
-        assert IDS.find(padding + UUID(ID).bytes) == {ID}
-        assert IDS.find(padding + UUID(ID).hex.encode()) == {ID}
-        assert IDS.find(base64.b64encode(padding + ID.encode())) == {ID}
-        assert not IDS.find(padding + ID[:-1].encode())
+        assert FOLLOWED_IDS.find(padding + UUID(REQUEST_ID).bytes) == {REQUEST_ID}
+        assert FOLLOWED_IDS.find(padding + UUID(REQUEST_ID).hex.encode()) == {REQUEST_ID}
+        assert FOLLOWED_IDS.find(base64.b64encode(padding + REQUEST_ID.encode())) == {REQUEST_ID}
+        assert not FOLLOWED_IDS.find(padding + REQUEST_ID[:-1].encode())
+
+
+def test_a_short_id_counts_only_as_a_whole_word() -> None:
     assert FollowedIds(["17", "42"]).find(b"VALUES (170, 42)") == {"42"}
 
 
 @pytest.mark.parametrize(
     ("kind", "traffic", "reason"),
     [
-        ("postgresql", [client(POSTGRESQL_SSL_REQUEST), server(b"S")], "TLS"),
-        (
-            "mariadb",
-            [recording("mariadb-pymysql")[0], client(mariadb(1, MARIADB_LOGIN_WITH_COMPRESSION))],
-            "compression",
+        pytest.param(
+            "postgresql", [client_sends(wire.POSTGRESQL_SSL_REQUEST), server_sends(b"S")], "TLS", id="negotiated-tls"
         ),
-        ("redis", [client(TLS_HANDSHAKE)], "TLS"),
-        ("redis", [client(b"PING\r\n" * 20_001)], "more than 20,000 unanswered requests"),
-        ("http", [client(b"PRI * HTTP/2.0\r\n")], "HTTP/2"),
-        ("http", [server(b"INFO {}\r\n")], "unknown protocol"),
+        pytest.param(
+            "mariadb",
+            [
+                load_recording("mariadb-pymysql")[0],
+                client_sends(wire.mariadb_packet(wire.MARIADB_LOGIN_WITH_COMPRESSION, sequence=1)),
+            ],
+            "compression",
+            id="compression",
+        ),
+        pytest.param("redis", [client_sends(wire.TLS_HANDSHAKE)], "TLS", id="direct-tls"),
+        pytest.param(
+            "redis",
+            [client_sends(b"PING\r\n" * (MAX_TABLE_ENTRIES + 1))],
+            "more than 20,000 unanswered requests",
+            id="no-answers",
+        ),
+        pytest.param("http", [client_sends(b"PRI * HTTP/2.0\r\n")], "HTTP/2", id="http-2"),
+        pytest.param("http", [server_sends(b"INFO {}\r\n")], "unknown protocol", id="nats"),
     ],
 )
 def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -> None:
-    assert decode_in_chunks(kind, traffic, 65536) == Decoded(frames=[], unreadable=reason)
+    assert decode_in_chunks(kind, traffic, size=64 * 1024) == Decoded(frames=[], unreadable=reason)
+
+
+HUGE_BYTES = 20_000_000
+CHUNK_BYTES = 100_000
+HUGE_QUERY_SIZE = 4 + len(b"CALL a('") + HUGE_BYTES + len(b"'\0")
 
 
 @pytest.mark.parametrize(
     ("kind", "head", "tail", "label"),
     [
-        ("redis", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$20000000\r\n", b"\r\n", "SET a!"),
-        ("http", b"PUT /a HTTP/1.0\r\nContent-Length: 20000000\r\n\r\n", b"", "PUT /a!"),
-        ("postgresql", POSTGRESQL_STARTUP + b"Q" + (20_000_014).to_bytes(4) + b"CALL a('", b"'\0", "CALL a!"),
+        ("redis", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$%d\r\n" % HUGE_BYTES, b"\r\n", "SET a!"),
+        ("http", b"PUT /a HTTP/1.0\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES, b"", "PUT /a!"),
+        ("postgresql", wire.POSTGRESQL_STARTUP + b"Q" + HUGE_QUERY_SIZE.to_bytes(4) + b"CALL a('", b"'\0", "CALL a!"),
     ],
+    ids=["redis", "http", "postgresql"],
 )
 def test_a_huge_message_takes_little_memory(kind: str, head: bytes, tail: bytes, label: str) -> None:
+    huge_value = [client_sends(b"x" * CHUNK_BYTES)] * (HUGE_BYTES // CHUNK_BYTES)
+
     tracemalloc.start()
     try:
-        frames = decode(kind, [client(head), *[client(b"x" * 100_000)] * 200, client(tail)])
-        _, peak = tracemalloc.get_traced_memory()
+        frames = decode(kind, [client_sends(head), *huge_value, client_sends(tail)])
+        _, peak_bytes = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert show(frames) == [label]
-    assert peak < 5_000_000
+
+    assert marked_labels(frames) == [label]
+    assert peak_bytes < HUGE_BYTES / 4

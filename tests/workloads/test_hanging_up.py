@@ -1,11 +1,11 @@
 """With `hang_up`, clients notice a crash at once instead of waiting for their timeout.
 
 The outcome "fail" says that a request had no effect, and "info" that it may have had one.
-
-The fixture `simulate`, in `tests/conftest.py`, runs a whole experiment in virtual time.
 """
 
 import pytest
+
+from chaosctl.units import NS_PER_MS
 
 EXPERIMENT = """
 name = "hangs-up"
@@ -21,7 +21,7 @@ clients = 2
 max_clients = 2
 rate = 200
 timeout = "2s"
-hang_up = {hang_up}
+hang_up = true
 [disk]
 sync = "6ms"
 [[faults]]
@@ -32,56 +32,61 @@ restart_after = "200ms"
 """
 
 
-MS = 1_000_000
-RESTART_NS = (1000 + 200) * MS  # `at` plus `restart_after`
-SOON_NS = 300 * MS  # Far below the timeout.
+NO_HANG_UP = "workload.hang_up=false"
+RESTART_NS = (1000 + 200) * NS_PER_MS  # `at` plus `restart_after`
+SOON_NS = 300 * NS_PER_MS  # Far below the timeout.
 
 
-def ended_by_timeout(run):
+def timed_out_operations(run):
     return [row for row in run.finished.recording.operations if row.error == ["net-timeout"]]
 
 
-def answered_soon_after_the_restart(run):
+def successes_soon_after_the_restart(run):
     rows = run.finished.recording.operations
     return [row for row in rows if row.type == "ok" and RESTART_NS < row.time < RESTART_NS + SOON_NS]
 
 
 def test_clients_that_hang_up_ask_a_node_as_soon_as_it_is_back(simulate):
-    run = simulate(EXPERIMENT.format(hang_up="true"))
+    run = simulate(EXPERIMENT)
     assert run.verdict == "pass"
-    assert not ended_by_timeout(run)
-    assert answered_soon_after_the_restart(run)
+    assert not timed_out_operations(run)
+    assert successes_soon_after_the_restart(run)
 
 
 def test_without_hang_up_clients_wait_for_their_timeouts(simulate):
-    run = simulate(EXPERIMENT.format(hang_up="false"))
-    assert ended_by_timeout(run)
-    assert not answered_soon_after_the_restart(run)
+    run = simulate(EXPERIMENT, overrides=[NO_HANG_UP])
+    assert timed_out_operations(run)
+    assert not successes_soon_after_the_restart(run)
 
 
-SHORT = EXPERIMENT.replace("3s", "1300ms").replace('timeout = "2s"', 'timeout = "250ms"')
-DUPLICATES = """
-[[faults]]
-kind = "duplicate"
-probability = 1.0
-"""
+SHORT_TIMEOUT = ["duration=1300ms", "workload.timeout=250ms"]
+CRASH_AND_DUPLICATES = """faults=[
+    { kind = "crash", target = "n1", at = "1s", restart_after = "200ms" },
+    { kind = "duplicate", probability = 1.0 },
+]"""
+CONNECTION_ERRORS = {"connection-broken", "connection-refused", "net-timeout"}
+SEEDS = range(5)
+"""Several runs, because a single crash may find no write under way."""
 
 
 @pytest.mark.parametrize(
-    ("hang_up", "extra_faults", "outcomes"),
+    ("overrides", "expected"),
     [
-        ("true", "", {"connection-broken": "info", "connection-refused": "fail"}),
-        # A duplicate may reach the restarted node:
-        ("true", DUPLICATES, {"connection-broken": "info", "net-timeout": "info"}),
-        ("false", "", {"net-timeout": "info"}),
+        pytest.param([], {"connection-broken": {"info"}, "connection-refused": {"fail"}}, id="hang up"),
+        pytest.param(
+            [CRASH_AND_DUPLICATES],
+            {"connection-broken": {"info"}, "net-timeout": {"info"}},
+            id="a duplicate may reach the restarted node",
+        ),
+        pytest.param([NO_HANG_UP], {"net-timeout": {"info"}}, id="no hang up"),
     ],
 )
-def test_a_request_fails_only_if_it_never_reached_a_running_node(simulate, hang_up, extra_faults, outcomes):
-    experiment = SHORT.format(hang_up=hang_up) + extra_faults
+def test_a_request_fails_only_if_it_never_reached_a_running_node(simulate, overrides, expected):
     outcomes_by_error = {}
-    for seed in range(5):
-        for row in simulate(experiment, seed).finished.recording.operations:
-            error = row.error[0] if row.error else ""
-            if row.f == "write" and error.startswith(("conn", "net")):
-                outcomes_by_error.setdefault(error, set()).add(row.type)
-    assert outcomes_by_error == {error: {outcome} for error, outcome in outcomes.items()}
+    for seed in SEEDS:
+        run = simulate(EXPERIMENT, seed, overrides=[*SHORT_TIMEOUT, *overrides])
+        for row in run.finished.recording.operations:
+            if row.f == "write" and row.error and row.error[0] in CONNECTION_ERRORS:
+                outcomes_by_error.setdefault(row.error[0], set()).add(row.type)
+
+    assert outcomes_by_error == expected

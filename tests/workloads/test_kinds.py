@@ -14,18 +14,16 @@ from random import Random
 
 import pytest
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.experiment.load import load
-from chaosctl.runner.plan import make_plan
 from chaosctl.workloads.bank import Bank, BankOptions
 from chaosctl.workloads.consensus import Consensus, Leadership
 from chaosctl.workloads.kafka import Kafka
 from chaosctl.workloads.key_value import KeyValue, KeyValueOptions
-from chaosctl.workloads.maelstrom import Broadcast, BroadcastOptions, GrowingOptions, PnCounter, neighbours
+from chaosctl.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
 from chaosctl.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
 from chaosctl.workloads.queue import Queue, QueueOptions
 from chaosctl.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.workloads.workload import Invocation, Options, Outcome
+from tests.conftest import plan_of
 
 NODES = ("n1", "n2", "n3")
 
@@ -36,9 +34,12 @@ def generate(workload, count):
     return [workload.next(0, random) for _ in range(count)]
 
 
-def bank(**options):
+def make_bank(**options):
     placement = {"transaction-manager": ("n1",), "resource-manager": ("n2", "n3")}
     return Bank(BankOptions(**options), ("n1",), placement)
+
+
+# Consensus and leadership.
 
 
 def test_leadership_returns_leader_and_term():
@@ -57,15 +58,10 @@ def test_consensus_never_proposes_a_value_twice():
 
 def test_final_reads_of_consensus_go_to_the_learners():
     workload = Consensus(Options(), ("p",), {"proposer": ("p",), "learner": ("l1", "l2")})
-    assert [(op.f, op.node, op.final) for op in workload.final()] == [("learn", "l1", True), ("learn", "l2", True)]
-
-
-def test_building_a_request_twice_does_not_lengthen_the_drain():
-    workload = Queue(QueueOptions(dequeues=0.0), NODES, {})
-    for _ in range(10):
-        message = workload.next(0, Random(1))
-        assert workload.request(message) == workload.request(message)  # Clients build it again to check the answer.
-    assert [op.f for op in workload.final()] == ["dequeue"] * (10 + len(NODES))
+    assert [(operation.f, operation.node, operation.final) for operation in workload.final()] == [
+        ("learn", "l1", True),
+        ("learn", "l2", True),
+    ]
 
 
 def test_a_learner_may_answer_null():
@@ -73,55 +69,56 @@ def test_a_learner_may_answer_null():
     assert workload.outcome(Invocation("learn"), {"type": "what_is_chosen_ok"}) == Outcome("ok", None)
 
 
+# The bank.
+
+
 def test_the_bank_moves_money_between_two_different_accounts():
-    workload = bank(accounts=4, audits=0.0)
-    random = Random(1)
-    for _ in range(100):
-        value = workload.next(0, random).value
+    workload = make_bank(accounts=4, audits=0.0)
+    for transfer in generate(workload, 100):
+        value = transfer.value
         assert value["from"] != value["to"]
         assert {value["from"], value["to"]} <= {"a0", "a1", "a2", "a3"}
         assert value["amount"] >= 1
 
 
 def test_clients_use_the_accounts_that_the_pattern_has():
-    text = 'name = "x"\nduration = "1s"\n[system]\npattern = "saga"\noptions = { accounts = 2 }\n'
-    plan = make_plan(load(text, catalogue()), 1, load_pattern("saga"), load_workload)
+    plan = plan_of("""
+        name = "two-accounts"
+        duration = "1s"
+        system = { pattern = "saga", options = { accounts = 2 } }
+    """)
     assert plan.workload.options.accounts == 2
 
 
 def test_a_hot_bank_uses_two_accounts_alone():
-    for transfer in generate(bank(accounts=50, audits=0.0, hot=1.0), 50):
+    for transfer in generate(make_bank(accounts=50, audits=0.0, hot=1.0), 50):
         assert {transfer.value["from"], transfer.value["to"]} == {"a0", "a1"}
 
 
 def test_audits_go_to_the_nodes_that_hold_accounts():
-    workload = bank(audits=1.0)
-    random = Random(1)
-    assert {workload.next(0, random).node for _ in range(50)} == {"n2", "n3"}
-    assert [op.node for op in workload.final()] == ["n2", "n3"]
+    workload = make_bank(audits=1.0)
+    assert {audit.node for audit in generate(workload, 50)} == {"n2", "n3"}
+    assert [operation.node for operation in workload.final()] == ["n2", "n3"]
 
 
 def test_a_transfer_is_a_message_with_the_fields_of_its_value():
     invocation = Invocation("transfer", {"from": "a0", "to": "a1", "amount": 7})
-    assert bank().request(invocation) == {"type": "transfer", "from": "a0", "to": "a1", "amount": 7}
+    assert make_bank().request(invocation) == {"type": "transfer", "from": "a0", "to": "a1", "amount": 7}
 
 
-def test_set_adds_are_unique_and_removals_follow_reads():
-    workload = Set(SetOptions(keys=1, reads=0.0, removes=0.5), NODES, {})
-    before_read = generate(workload, 20)
-    assert {op.f for op in before_read} == {"add"}
-    assert len({op.value[1] for op in before_read}) == 20
+def test_unknown_balances_are_audited_before_transfers():
+    bank = Bank(BankOptions(audits=0), NODES, {})
+    random = Random(1)
+    audits = []
+    for _ in NODES:
+        audits.append(bank.next(0, random))
+        bank.outcome(audits[-1], {"type": "audit_ok", "balances": {}})
+    assert sorted((audit.f, audit.node) for audit in audits) == [("audit", node) for node in NODES]
+    assert bank.next(0, random).f == "transfer"
+    assert Bank(BankOptions(audits=0, balance=100), NODES, {}).next(0, random).f == "transfer"
 
-    workload.outcome(Invocation("read", [0, None]), {"type": "read_ok", "value": [3, 4]})
-    removed = [op.value for op in generate(workload, 20) if op.f == "remove"]
-    assert sorted(removed) == [[0, 3], [0, 4]]
 
-
-def test_counters_get_increments_and_final_reads():
-    workload = Counter(MergeableOptions(keys=1, reads=0.0), NODES, {})
-    operation = workload.next(0, Random(1))
-    assert workload.request(operation) == {"type": "increment", "key": 0, "amount": operation.value[1]}
-    assert [op.node for op in workload.final()] == list(NODES)
+# Transactions.
 
 
 def test_transactions_write_unique_values_and_retire_keys():
@@ -155,8 +152,11 @@ def test_a_script_with_no_transaction_is_refused(value):
         TxnListAppend(TxnOptions(), NODES, {}).scripted("txn", value)
 
 
+# Maelstrom's broadcast and counters.
+
+
 @pytest.mark.parametrize(
-    ("topology", "of_b", "of_d"),
+    ("topology", "neighbours_of_b", "neighbours_of_d"),
     [
         ("line", ["a", "c"], ["c", "e"]),
         ("grid", ["a", "c", "e"], ["a", "e"]),
@@ -166,9 +166,9 @@ def test_a_script_with_no_transaction_is_refused(value):
         ("total", ["a", "c", "d", "e"], ["a", "b", "c", "e"]),
     ],
 )
-def test_neighbours_match_maelstrom(topology, of_b, of_d):
+def test_neighbours_match_maelstrom(topology, neighbours_of_b, neighbours_of_d):
     graph = neighbours(topology, tuple("abcde"))
-    assert (sorted(graph["b"]), sorted(graph["d"])) == (of_b, of_d)
+    assert (sorted(graph["b"]), sorted(graph["d"])) == (neighbours_of_b, neighbours_of_d)
 
 
 @pytest.mark.parametrize(
@@ -200,14 +200,14 @@ def test_a_node_alone_has_no_neighbours(topology):
 @pytest.mark.parametrize("value", [None, "17", True, 1.5, {}])
 def test_a_non_integer_counter_is_malformed(value):
     with pytest.raises(ValueError, match="read_ok"):
-        PnCounter(GrowingOptions(), NODES, {}).outcome(Invocation("read"), {"type": "read_ok", "value": value})
+        PnCounter(CommutativeOptions(), NODES, {}).outcome(Invocation("read"), {"type": "read_ok", "value": value})
 
 
 def test_field_names_match_maelstrom():
     broadcast = Broadcast(BroadcastOptions(), NODES, {})
     assert broadcast.request(Invocation("broadcast", 7)) == {"type": "broadcast", "message": 7}
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": [7]}) == Outcome("ok", [7])
-    assert PnCounter(GrowingOptions(), NODES, {}).request(Invocation("add", -5)) == {"type": "add", "delta": -5}
+    assert PnCounter(CommutativeOptions(), NODES, {}).request(Invocation("add", -5)) == {"type": "add", "delta": -5}
 
 
 def test_null_counts_as_an_empty_list():
@@ -216,6 +216,9 @@ def test_null_counts_as_an_empty_list():
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": None}) == Outcome("ok", [])
     polled = kafka.outcome(Invocation("poll", {"k1": 0}), {"type": "poll_ok", "msgs": {"k1": None}})
     assert polled == Outcome("ok", {"k1": []})
+
+
+# Kafka.
 
 
 def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
@@ -227,7 +230,7 @@ def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
         key, message = send.value
         log = logs.setdefault(key, [])
         offset = len(log)
-        kafka.ended(send, Outcome("ok", offset))
+        kafka.observe(send, Outcome("ok", offset))
         log.append([offset, message])
     assert all(key.isdigit() and len(log) <= 3 for key, log in logs.items())
 
@@ -237,29 +240,64 @@ def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
         ((key, offset),) = poll.value.items()
         answer = logs[key][offset : offset + random.randrange(2)]  # Half of the answers are stale.
         seen[key] += answer
-        poll = kafka.ended(poll, Outcome("ok", {key: answer}))
+        poll = kafka.observe(poll, Outcome("ok", {key: answer}))
     assert seen == logs
+
+
+def test_kafka_commits_only_the_logs_that_were_polled_since_their_last_commit():
+    kafka = Kafka(Kafka.Options(sends=0), NODES, {})
+
+    def answer_poll(logs):
+        kafka.observe(Invocation("poll", dict.fromkeys(logs, 0)), Outcome("ok", logs))
+
+    def commit_offsets():
+        [commit] = [operation for operation in generate(kafka, 50) if operation.f == "commit_offsets"]
+        kafka.observe(commit, Outcome("ok", commit.value))
+        return commit.value
+
+    answer_poll({"2": [[0, "a"]], "1": [[0, "b"], [1, "c"]]})
+    assert list(commit_offsets().items()) == [("2", 0), ("1", 1)]
+
+    answer_poll({"2": [[0, "a"]], "1": [[2, "d"]]})
+    assert commit_offsets() == {"1": 2}
+
+
+# Keys, sets, counters and queues.
+
+
+def test_building_a_request_twice_does_not_lengthen_the_drain():
+    workload = Queue(QueueOptions(dequeues=0.0), NODES, {})
+    for _ in range(10):
+        message = workload.next(0, Random(1))
+        assert workload.request(message) == workload.request(message)  # Clients build it again to check the answer.
+    assert [operation.f for operation in workload.final()] == ["dequeue"] * (10 + len(NODES))
+
+
+def test_set_adds_are_unique_and_removals_follow_reads():
+    workload = Set(SetOptions(keys=1, reads=0.0, removes=0.5), NODES, {})
+    before_read = generate(workload, 20)
+    assert {operation.f for operation in before_read} == {"add"}
+    assert len({operation.value[1] for operation in before_read}) == 20
+
+    workload.outcome(Invocation("read", [0, None]), {"type": "read_ok", "value": [3, 4]})
+    removed = [operation.value for operation in generate(workload, 20) if operation.f == "remove"]
+    assert sorted(removed) == [[0, 3], [0, 4]]
+
+
+def test_counters_get_increments_and_final_reads():
+    workload = Counter(MergeableOptions(keys=1, reads=0.0), NODES, {})
+    operation = workload.next(0, Random(1))
+    assert workload.request(operation) == {"type": "increment", "key": 0, "amount": operation.value[1]}
+    assert [operation.node for operation in workload.final()] == list(NODES)
 
 
 def test_a_missing_key_reads_as_null():
     workload = KeyValue(KeyValueOptions(), NODES, {})
-    assert workload.absent(Invocation("read", [3, None])) == Outcome("ok", [3, None])
-
-
-def test_unknown_balances_are_audited_before_transfers():
-    bank = Bank(BankOptions(audits=0), NODES, {})
-    random = Random(1)
-    audits = []
-    for _ in NODES:
-        audits.append(bank.next(0, random))
-        bank.outcome(audits[-1], {"type": "audit_ok", "balances": {}})
-    assert sorted((audit.f, audit.node) for audit in audits) == [("audit", node) for node in NODES]
-    assert bank.next(0, random).f == "transfer"
-    assert Bank(BankOptions(audits=0, balance=100), NODES, {}).next(0, random).f == "transfer"
+    assert workload.outcome_of_missing_key(Invocation("read", [3, None])) == Outcome("ok", [3, None])
 
 
 def test_in_a_row_groups_operations_by_key():
     workload = KeyValue(KeyValueOptions(in_a_row=3), NODES, {})
-    keys = [op.value[0] for op in generate(workload, 30)]
+    keys = [operation.value[0] for operation in generate(workload, 30)]
     run_lengths = [len(list(run)) for _key, run in groupby(keys)]
     assert run_lengths == [3] * 10

@@ -1,6 +1,7 @@
 """Textbook algorithms on directed graphs whose nodes are 0 to n - 1.
 
-None of them recurses, because a path can be as long as the history.
+The checks of isolation use them to find cycles between transactions. None of them recurses, because a path can be as
+long as the history.
 """
 
 from collections.abc import Iterator
@@ -16,16 +17,20 @@ def strongly_connected(adjacent: Adjacency) -> list[list[int]]:
     return _Tarjan(adjacent).run()
 
 
-def reachability(adjacent: Adjacency, count: int) -> list[int] | None:
-    """Return for each node a bit set of the nodes below `count` that it reaches, or None if there is a cycle."""
+def reachability(adjacent: Adjacency, node_limit: int) -> list[int] | None:
+    """Return for each node a bit set of the nodes that it reaches, or None if there is a cycle.
+
+    Bit j of `result[i]` is set if a path leads from i to j. Only the nodes below `node_limit` get a bit, although paths
+    may lead through any node. This lets a caller add auxiliary nodes at the end without making the sets larger.
+    """
     order = _topological_order(adjacent)
     if order is None:
         return None
     reachable = [0] * len(adjacent)
-    for node in reversed(order):
+    for node in reversed(order):  # Successors come first, so their sets are complete when we need them.
         for successor in adjacent[node]:
             reachable[node] |= reachable[successor]
-            if successor < count:
+            if successor < node_limit:
                 reachable[node] |= 1 << successor
     return reachable
 
@@ -46,11 +51,15 @@ def _topological_order(adjacent: Adjacency) -> list[int] | None:
 
 
 class _Tarjan:
-    """R. Tarjan, "Depth-First Search and Linear Graph Algorithms" (1972), section 4."""
+    """R. Tarjan, "Depth-First Search and Linear Graph Algorithms" (1972), section 4.
+
+    A depth-first search puts each node on a stack. When it leaves a node that reaches nothing older on the stack, that
+    node is the root of a component. The component consists of the root and all nodes above it on the stack.
+    """
 
     def __init__(self, adjacent: Adjacency) -> None:
         self._adjacent = adjacent
-        self._visited = 0
+        self._visit_count = 0
         self._index = [UNVISITED] * len(adjacent)
         """The position of each node in depth-first order."""
         self._lowlink = [UNVISITED] * len(adjacent)
@@ -67,7 +76,9 @@ class _Tarjan:
         return self._components
 
     def _search_from(self, root: int) -> None:
-        index, lowlink = self._index, self._lowlink
+        index = self._index
+        lowlink = self._lowlink
+        # The path replaces the call stack: each node, with the successors that it has yet to try.
         path = [(root, self._visit(root))]
         while path:
             node, successors = path[-1]
@@ -87,13 +98,14 @@ class _Tarjan:
 
     def _visit(self, node: int) -> Iterator[int]:
         """Number a node and push it on the stack. Return its successors."""
-        self._index[node] = self._lowlink[node] = self._visited
-        self._visited += 1
+        self._index[node] = self._lowlink[node] = self._visit_count
+        self._visit_count += 1
         self._stack.append(node)
         self._on_stack[node] = True
         return iter(self._adjacent[node])
 
     def _pop_component(self, root: int) -> None:
+        """Pop the stack down to and including `root`. Keep these nodes as a component, unless it is only the root."""
         component = []
         while self._on_stack[root]:
             member = self._stack.pop()

@@ -1,24 +1,32 @@
-"""The dependency graph of transactions, with strongly connected components and shortest paths.
+"""The dependency graph of transactions, and the subgraphs in which `cycles` looks for anomalies.
 
-Session order and real-time order are not stored, because they would need O(n²) edges. To find components, a `View` adds
-O(n) edges with the same reachability. To find paths, `PathFinder` uses the fact that a transaction's successors in time
-are a suffix of the transactions in order of invocation.
+A `Graph` stores the dependencies that the reads reveal. An edge from a to b says that a must come first. It is ww if b
+overwrote a write of a, wr if b read a write of a, and rw if a missed a write of b. A `View` selects some transactions
+and some kinds of edges, and finds the strongly connected components among them.
+
+Stronger isolation levels also respect real time, or the order of each *session*: the transactions of one client
+process. These orders would need O(n²) edges, so the graph does not store them. A view adds O(n) edges with the same
+reachability instead.
+
+A transaction has up to three numbers here. Its `TxnNumber` is the same everywhere. Its *position* is its index among
+the transactions of one view. `View.adjacency` turns each position into one or two *vertices*, for `digraph` to search.
 """
 
-from bisect import bisect_right
-from collections import defaultdict, deque
 from collections.abc import Iterable
 from enum import IntEnum
+from typing import NamedTuple
 
 from chaosctl.checkers.isolation.digraph import Adjacency, strongly_connected
-from chaosctl.checkers.isolation.txns import NEVER, Txn
+from chaosctl.checkers.isolation.txns import Txn, TxnNumber
+from chaosctl.history.records import END_OF_TIME
 
 
-class Kind(IntEnum):
+class EdgeKind(IntEnum):
     """The type of an edge from a to b.
 
-    The _PROCESS and _REALTIME variants rest on a version order that was inferred from session order or real time. They
-    count only for levels that respect this order.
+    For registers, we often know that one value overwrote another only because a session saw them in this order, or
+    because of real time. Edges that rely on this have the _PROCESS or _REALTIME variant. They count only for levels
+    that respect this order.
     """
 
     WW = 0
@@ -42,25 +50,36 @@ class Order(IntEnum):
     REALTIME = 2
 
 
-KIND_BITS, KIND_MASK = 4, 15
-"""An edge is stored as `target << KIND_BITS | kind`, because there may be millions."""
+PackedEdge = int
+"""An outgoing edge, stored as `target << KIND_BITS | kind` because there may be millions."""
+
+KIND_BITS = 4
+KIND_MASK = (1 << KIND_BITS) - 1
 
 WW_KINDS = {
-    Order.NONE: (Kind.WW,),
-    Order.PROCESS: (Kind.WW, Kind.WW_PROCESS),
-    Order.REALTIME: (Kind.WW, Kind.WW_PROCESS, Kind.WW_REALTIME),
+    Order.NONE: (EdgeKind.WW,),
+    Order.PROCESS: (EdgeKind.WW, EdgeKind.WW_PROCESS),
+    Order.REALTIME: (EdgeKind.WW, EdgeKind.WW_PROCESS, EdgeKind.WW_REALTIME),
 }
 """The ww edges that count for a level with each order."""
 
 RW_KINDS = {
-    Order.NONE: (Kind.RW,),
-    Order.PROCESS: (Kind.RW, Kind.RW_PROCESS),
-    Order.REALTIME: (Kind.RW, Kind.RW_PROCESS, Kind.RW_REALTIME),
+    Order.NONE: (EdgeKind.RW,),
+    Order.PROCESS: (EdgeKind.RW, EdgeKind.RW_PROCESS),
+    Order.REALTIME: (EdgeKind.RW, EdgeKind.RW_PROCESS, EdgeKind.RW_REALTIME),
 }
 """The rw edges that count for a level with each order."""
 
-IS_RW = [kind in RW_KINDS[Order.REALTIME] for kind in Kind]
-"""Indexed by `Kind`."""
+IS_RW = [kind in RW_KINDS[Order.REALTIME] for kind in EdgeKind]
+"""Indexed by `EdgeKind`: whether it is RW or one of its variants. CONFLICT does not count as rw."""
+
+
+class Edge(NamedTuple):
+    """A dependency between two transactions."""
+
+    before: TxnNumber
+    after: TxnNumber
+    kind: EdgeKind
 
 
 class Graph:
@@ -68,51 +87,59 @@ class Graph:
 
     def __init__(self, txns: list[Txn]) -> None:
         self.txns = txns
-        self.out: list[list[int]] = [[] for _ in txns]
-        """Edges in their stored form, see KIND_BITS."""
+        self.outgoing: list[list[PackedEdge]] = [[] for _ in txns]
 
-    def link(self, before: int, after: int, kind: Kind) -> None:
+    def link(self, before: TxnNumber, after: TxnNumber, kind: EdgeKind) -> None:
         """Add an edge, unless it is a self-loop."""
         if before != after:
-            self.out[before].append(after << KIND_BITS | kind)
+            self.outgoing[before].append(after << KIND_BITS | kind)
 
-    def successors(self, number: int, kind: Kind) -> list[int]:
+    def successors(self, number: TxnNumber, kind: EdgeKind) -> list[TxnNumber]:
         """Return the targets of a transaction's edges of one kind."""
-        return [edge >> KIND_BITS for edge in self.out[number] if edge & KIND_MASK == kind]
+        return [edge >> KIND_BITS for edge in self.outgoing[number] if edge & KIND_MASK == kind]
 
 
 class View:
     """A subgraph with the given nodes and kinds of edges, plus the edges of `order`.
 
     With `nonadjacent_rw`, no path has two rw edges in a row. Snapshot isolation forbids exactly the cycles of this form
-    (A. Cerone and A. Gotsman, "Analysing Snapshot Isolation", 2016). Transaction i then becomes two nodes: rw edges
-    lead to 2i + 1, which has no outgoing rw edges, and all other edges lead to 2i.
+    (A. Cerone and A. Gotsman, "Analysing Snapshot Isolation", 2016). The transaction at position i then becomes two
+    vertices. Rw edges lead to 2i + 1, which has no outgoing rw edges, and all other edges lead to 2i. So the vertex
+    remembers how a path arrived, and an ordinary search for cycles finds only those of this form.
     """
 
     def __init__(
-        self, graph: Graph, nodes: Iterable[int], kinds: Iterable[Kind], order: Order, *, nonadjacent_rw: bool = False
+        self,
+        graph: Graph,
+        nodes: Iterable[TxnNumber],
+        kinds: Iterable[EdgeKind],
+        order: Order,
+        *,
+        nonadjacent_rw: bool = False,
     ) -> None:
         self.graph = graph
         self.order = order
         self.nonadjacent_rw = nonadjacent_rw
         self.nodes = sorted(nodes)
-        self.kinds = [kind in set(kinds) for kind in Kind]
-        """Indexed by `Kind`: whether the view has such edges."""
+        self.has_kind = [kind in set(kinds) for kind in EdgeKind]
+        """Indexed by `EdgeKind`: whether the view has such edges."""
         self.positions = {node: position for position, node in enumerate(self.nodes)}
-        self._nodes_per_txn = 2 if nonadjacent_rw else 1
+        """The index of each transaction in `nodes`."""
+        self._vertices_per_txn = 2 if nonadjacent_rw else 1
 
-    def components(self) -> list[list[int]]:
+    def components(self) -> list[list[TxnNumber]]:
         """Return the transactions of each component that has a cycle, smallest component first."""
-        adjacent = self.adjacent()
+        adjacent = self.adjacency()
         components = []
         for component in strongly_connected(adjacent):
-            inside = {node // self._nodes_per_txn for node in component}
-            nodes = [self.nodes[position] for position in inside if position < len(self.nodes)]
+            positions = {vertex // self._vertices_per_txn for vertex in component}
+            # Positions past the last transaction belong to the barriers of `_add_realtime_order`.
+            nodes = [self.nodes[position] for position in positions if position < len(self.nodes)]
             components.append(sorted(nodes))
         return sorted(components, key=lambda nodes: (len(nodes), nodes))
 
-    def adjacent(self) -> Adjacency:
-        """Return adjacency lists, indexed by position in `nodes`. Barrier nodes follow the transactions."""
+    def adjacency(self) -> Adjacency:
+        """Return the successors of each vertex: first those of the transactions, then any barriers for real time."""
         adjacent = self._split_dependencies() if self.nonadjacent_rw else self._dependencies()
         if self.order is Order.PROCESS:
             self._add_session_order(adjacent)
@@ -120,43 +147,52 @@ class View:
             self._add_realtime_order(adjacent)
         return adjacent
 
-    def edges(self, kinds: Iterable[Kind]) -> list[tuple[int, int, Kind]]:
-        """Return the edges of these kinds as (source, target, kind), those that point furthest back in time first."""
-        wanted = [kind in set(kinds) for kind in Kind]
-        edges = {
-            (node, edge >> KIND_BITS, Kind(edge & KIND_MASK))
-            for node in self.nodes
-            for edge in self.graph.out[node]
-            if wanted[edge & KIND_MASK] and edge >> KIND_BITS in self.positions
-        }
-        txns = self.graph.txns
-        return sorted(edges, key=lambda edge: (txns[edge[1]].ended - txns[edge[0]].begun, edge))
+    def edges(self, kinds: Iterable[EdgeKind]) -> list[Edge]:
+        """Return the edges of these kinds, those that point furthest back in time first.
 
-    def edges_from(self, node: int) -> list[int]:
-        """Return a transaction's outgoing edges within the view, in their stored form."""
-        kinds, positions = self.kinds, self.positions
-        return [edge for edge in self.graph.out[node] if kinds[edge & KIND_MASK] and edge >> KIND_BITS in positions]
+        Most edges point forward in time, and a cycle needs one that does not. So `cycles` tries those first.
+        """
+        wanted = set(kinds)
+        edges = set()
+        for node in self.nodes:
+            for packed in self.graph.outgoing[node]:
+                target = packed >> KIND_BITS
+                if packed & KIND_MASK in wanted and target in self.positions:
+                    edges.add(Edge(node, target, EdgeKind(packed & KIND_MASK)))
+        txns = self.graph.txns
+        return sorted(edges, key=lambda edge: (txns[edge.after].end_row - txns[edge.before].begin_row, edge))
+
+    def edges_from(self, node: TxnNumber) -> list[PackedEdge]:
+        """Return a transaction's outgoing edges within the view."""
+        has_kind = self.has_kind
+        positions = self.positions
+        return [
+            edge for edge in self.graph.outgoing[node] if has_kind[edge & KIND_MASK] and edge >> KIND_BITS in positions
+        ]
 
     def _dependencies(self) -> Adjacency:
+        """Return the adjacency lists of the stored edges."""
         positions = self.positions
-        kinds = self.kinds
-        out = self.graph.out
-        if len(positions) == len(out):  # In a view of all transactions, a position equals its number.
-            return [[edge >> KIND_BITS for edge in edges if kinds[edge & KIND_MASK]] for edges in out]
+        has_kind = self.has_kind
+        outgoing = self.graph.outgoing
+        if len(positions) == len(outgoing):  # In a view of all transactions, a position equals its number.
+            return [[edge >> KIND_BITS for edge in edges if has_kind[edge & KIND_MASK]] for edges in outgoing]
         return [[positions[edge >> KIND_BITS] for edge in self.edges_from(node)] for node in self.nodes]
 
     def _split_dependencies(self) -> Adjacency:
-        """Like `_dependencies`, with two nodes per transaction."""
+        """Like `_dependencies`, with two vertices per transaction."""
         adjacent: Adjacency = []
         for node in self.nodes:
-            by_rw, by_others = [], []
+            rw_targets = []
+            other_targets = []
             for edge in self.edges_from(node):
                 target = 2 * self.positions[edge >> KIND_BITS]
                 if IS_RW[edge & KIND_MASK]:
-                    by_rw.append(target + 1)
+                    rw_targets.append(target + 1)
                 else:
-                    by_others.append(target)
-            adjacent += [by_others + by_rw, by_others]
+                    other_targets.append(target)
+            adjacent.append(other_targets + rw_targets)  # Vertex 2i.
+            adjacent.append(other_targets)  # Vertex 2i + 1.
         return adjacent
 
     def _add_session_order(self, adjacent: Adjacency) -> None:
@@ -165,12 +201,14 @@ class View:
         for position, node in enumerate(self.nodes):
             txn = self.graph.txns[node]
             if txn.process in last_by_process:
-                self._link(adjacent, last_by_process[txn.process], self._nodes_per_txn * position)
-            if txn.ended < NEVER:
+                self._link(adjacent, last_by_process[txn.process], self._vertices_per_txn * position)
+            if txn.end_row < END_OF_TIME:
                 last_by_process[txn.process] = position
 
     def _add_realtime_order(self, adjacent: Adjacency) -> None:
-        """Add a chain of barrier nodes.
+        """Add a path from each transaction to all that began after it had ended, through a chain of *barriers*.
+
+        A barrier is an extra vertex that stands for a moment in time.
 
         A transaction points to the first barrier after its end, and a barrier to the transactions that begin next.
         If T1 and T2 end before T3 and T4 begin, that is:
@@ -182,113 +220,33 @@ class View:
         barrier: int | None = None
         for _index, is_end, position in self._moments():
             if is_end:
-                if barrier is None or adjacent[barrier]:  # A barrier with successors lies before this end.
+                # A barrier with successors leads to transactions that began before this end, so we need a new one.
+                if barrier is None or adjacent[barrier]:
                     barrier = _append_barrier(adjacent, barrier)
                 self._link(adjacent, position, barrier)
             elif barrier is not None:
-                adjacent[barrier].append(self._nodes_per_txn * position)
+                adjacent[barrier].append(self._vertices_per_txn * position)
 
     def _link(self, adjacent: Adjacency, position: int, target: int) -> None:
-        """Add an edge from each node of the transaction at `position`."""
-        for offset in range(self._nodes_per_txn):
-            adjacent[self._nodes_per_txn * position + offset].append(target)
+        """Add an edge from each vertex of the transaction at `position`."""
+        for offset in range(self._vertices_per_txn):
+            adjacent[self._vertices_per_txn * position + offset].append(target)
 
     def _moments(self) -> list[tuple[int, bool, int]]:
         """Return (row index, is end, position) for the start and end of each transaction, in order."""
         txns = self.graph.txns
         moments = []
         for position, node in enumerate(self.nodes):
-            moments.append((txns[node].begun, False, position))
-            if txns[node].ended < NEVER:
-                moments.append((txns[node].ended, True, position))
+            moments.append((txns[node].begin_row, False, position))
+            if txns[node].end_row < END_OF_TIME:
+                moments.append((txns[node].end_row, True, position))
         return sorted(moments)
 
 
 def _append_barrier(adjacent: Adjacency, previous: int | None) -> int:
+    """Add a barrier to the end of the chain, and return its vertex."""
     barrier = len(adjacent)
     adjacent.append([])
     if previous is not None:
         adjacent[previous].append(barrier)
     return barrier
-
-
-Step = tuple[int, Kind]
-"""The next transaction on a path, and the kind of edge that leads to it."""
-
-_State = tuple[int, bool]
-"""A transaction, and whether the path must not leave it by an rw edge."""
-
-
-class PathFinder:
-    """Breadth-first search in a view. `visited` counts the work of all searches, for the caller's budget."""
-
-    def __init__(self, view: View) -> None:
-        self.view = view
-        self.visited = 0
-        txns = view.graph.txns
-        self._begun = [txns[node].begun for node in view.nodes]
-        self._sessions: dict[int, list[int]] = defaultdict(list)
-        for node in view.nodes:
-            self._sessions[txns[node].process].append(node)
-
-    def shortest(self, source: int, target: int, *, after_rw: bool, max_length: int = NEVER) -> list[Step] | None:
-        """Return a shortest path of at most `max_length` edges, or None.
-
-        `after_rw` says that an rw edge from `target` to `source` closes the cycle.
-        """
-        view = self.view
-        start = (source, after_rw and view.nonadjacent_rw)
-        parents: dict[_State, tuple[_State, Kind] | None] = {start: None}
-        queue = deque([(start, 0)])
-        suffix_starts: dict[int | None, int] = {}
-        while queue:
-            state, length = queue.popleft()
-            node, came_by_rw = state
-            if node == target and not (came_by_rw and after_rw):
-                return _path_to(parents, state)
-            if length == max_length:
-                continue
-            reached = self._dependents(node, allow_rw=not came_by_rw)
-            reached += [(later, Kind.ORDER) for later in self._successors_in_time(node, suffix_starts)]
-            self.visited += len(reached) + 1
-            for successor, kind in reached:
-                following = (successor, view.nonadjacent_rw and IS_RW[kind])
-                if following not in parents:
-                    parents[following] = (state, kind)
-                    queue.append((following, length + 1))
-        return None
-
-    def _dependents(self, node: int, *, allow_rw: bool) -> list[Step]:
-        return [
-            (edge >> KIND_BITS, Kind(edge & KIND_MASK))
-            for edge in self.view.edges_from(node)
-            if allow_rw or not IS_RW[edge & KIND_MASK]
-        ]
-
-    def _successors_in_time(self, node: int, suffix_starts: dict[int | None, int]) -> list[int]:
-        """Return the transactions after `node` in the view's order that no earlier call has returned.
-
-        `suffix_starts` tracks where the returned suffix begins: per process, or under None for real time.
-        """
-        txn = self.view.graph.txns[node]
-        if self.view.order is Order.NONE or txn.ended == NEVER:
-            return []
-        if self.view.order is Order.REALTIME:
-            process, nodes = None, self.view.nodes
-            start = bisect_right(self._begun, txn.ended)
-        else:
-            process = txn.process
-            nodes = self._sessions[txn.process]
-            start = bisect_right(nodes, node)
-        end = suffix_starts.get(process, len(nodes))
-        suffix_starts[process] = min(start, end)
-        return nodes[start:end]
-
-
-def _path_to(parents: dict[_State, tuple[_State, Kind] | None], state: _State) -> list[Step]:
-    steps = []
-    while (before := parents[state]) is not None:
-        node, _came_by_rw = state
-        state, kind = before
-        steps.append((node, kind))
-    return steps[::-1]

@@ -1,22 +1,35 @@
 """The interface of dependency inference, and the rules that lists and registers share.
 
-Explanations are format strings, because transactions get their short names (T1, T2) only in the report. Values from the
-history must pass through `quote` before they go into one.
+`list_append` and `rw_register` each implement `Inference`: they turn what transactions read into a graph of
+dependencies, and can explain each edge to the user. An edge from a to b is ww if b overwrote a write of a, wr if b read
+a write of a, and rw if a missed a write of b.
+
+The shared rules concern two transactions that write the same key. `link_conflicts` adds the edges that snapshot
+isolation implies for them. `lost_updates` and `is_lost_update` recognize that one wrote without seeing the other.
+
+An explanation is a format string, because transactions get their short names (T1, T2) only in the report:
+
+    "{b} read key 5 as [1, 2], and {a} had appended the last element"
+
+So values from the history, which may contain braces, must pass through `quote`.
 """
 
 from collections.abc import Hashable, Iterator
 from typing import Protocol
 
-from chaosctl.checkers.check import at, value_text
-from chaosctl.checkers.isolation.anomalies import Anomaly, Edge
-from chaosctl.checkers.isolation.graph import Graph, Kind
-from chaosctl.checkers.isolation.txns import Key, Txn
+from chaosctl.checkers.evidence import at_time, value_text
+from chaosctl.checkers.isolation.anomalies import Anomaly
+from chaosctl.checkers.isolation.graph import Edge, EdgeKind, Graph
+from chaosctl.checkers.isolation.txns import Key, Txn, TxnNumber
 
 MAX_EDGES_PER_KEY = 3_000_000
-"""Limit on the rw edges from the readers of one version to all writers that may have replaced it."""
+"""Limit on the rw edges from the readers of one version to all writers that may have replaced it.
+
+Their number is readers times writers. Above the limit only one writer is linked, so the check can fail but not pass.
+"""
 
 
-Updaters = dict[tuple[Key, Hashable], list[int]]
+Updaters = dict[tuple[Key, Hashable], list[TxnNumber]]
 """By key and version, the transactions that read this version and replaced it."""
 
 
@@ -30,8 +43,8 @@ class Inference(Protocol):
     is_complete: bool
     """False if edges were omitted because of MAX_EDGES_PER_KEY."""
     is_saturated: bool
-    """False if the history needed `saturation`, but was too large for it."""
-    reads: int
+    """False if the history was too large for `saturation`, which derives further edges between users of registers."""
+    read_count: int
     """Number of reads that were compared."""
 
     def explain(self, edge: Edge) -> str:
@@ -42,56 +55,63 @@ def link_conflicts(graph: Graph) -> None:
     """Add a CONFLICT edge beside each rw edge whose transactions wrote the same key.
 
     Snapshot isolation lets only one of two concurrent writers commit (Adya's G-SIa), so these two did not overlap.
+    The reader missed the other's write, so it cannot be the later one. It must have ended before the other began.
     """
-    written = [txn.written_keys() for txn in graph.txns]
-    for number, keys in enumerate(written):
-        for other in graph.successors(number, Kind.RW):
-            if not keys.isdisjoint(written[other]):
-                graph.link(number, other, Kind.CONFLICT)
+    written_keys = [txn.written_keys() for txn in graph.txns]
+    for number, keys in enumerate(written_keys):
+        for other in graph.successors(number, EdgeKind.RW):
+            if not keys.isdisjoint(written_keys[other]):
+                graph.link(number, other, EdgeKind.CONFLICT)
 
 
-def step_text(inference: Inference, edge: Edge) -> str:
+def explain_edge(inference: Inference, edge: Edge) -> str:
     """Explain an edge of any kind, with {a} and {b} for its transactions."""
     before = inference.txns[edge.before]
     after = inference.txns[edge.after]
-    if edge.kind is Kind.CONFLICT:
+    if edge.kind is EdgeKind.CONFLICT:
         keys = before.written_keys() & after.written_keys()
-        both = f"both wrote key {quote(min(keys, key=str))}: {{a}} must have ended before {{b}} started"
-        return f"{inference.explain(Edge(edge.before, edge.after, Kind.RW))}, and {both}"
-    if edge.kind is not Kind.ORDER:
+        conflict = f"both wrote key {quote(min(keys, key=str))}: {{a}} must have ended before {{b}} started"
+        return f"{inference.explain(Edge(edge.before, edge.after, EdgeKind.RW))}, and {conflict}"
+    if edge.kind is not EdgeKind.ORDER:
         return inference.explain(edge)
+
     if before.process == after.process:
         return f"process {before.process} completed {{a}} before it started {{b}}"
-    ended = before.call.last.time
-    return f"{{a}} ended ({at(ended)}) before {{b}} started ({at(after.call.invoked.time)})"
+    end = at_time(before.call.last.time)
+    start = at_time(after.call.invoked.time)
+    return f"{{a}} ended ({end}) before {{b}} started ({start})"
 
 
 def lost_updates(updaters: Updaters) -> Iterator[Anomaly]:
     """Yield an anomaly for each version that several transactions replaced."""
-    for (key, version), numbers in updaters.items():
-        if len(numbers) > 1:
-            what = f"key {quote(key)} as {quote(version)}"
-            yield Anomaly(
-                "lost-update", tuple(numbers), (f"{len(numbers)} transactions read {what}, and each then wrote it",)
-            )
+    for (key, version), txns in updaters.items():
+        if len(txns) > 1:
+            line = f"{len(txns)} transactions read key {quote(key)} as {quote(version)}, and each then wrote it"
+            yield Anomaly("lost-update", txns=tuple(txns), lines=(line,))
 
 
 def is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
     """Return whether a cycle has two transactions, of which one updated a key without seeing the other's write."""
-    if len(cycle) != 2 or any(edge.kind not in (Kind.WW, Kind.RW, Kind.CONFLICT) for edge in cycle):
+    allowed_kinds = (EdgeKind.WW, EdgeKind.RW, EdgeKind.CONFLICT)
+    if len(cycle) != 2 or any(edge.kind not in allowed_kinds for edge in cycle):
         return False
-    for edge in cycle:
-        reader = graph.txns[edge.before]
-        other = graph.txns[edge.after]
-        first_use = {key: f for f, key, _value in reversed(reader.parts)}
-        has_updated = any(first_use[key] == "r" for key in reader.written_keys() & other.written_keys())
-        has_seen_other = edge.before in graph.successors(edge.after, Kind.WR)
-        if edge.kind != Kind.WW and has_updated and not has_seen_other:
-            return True
-    return False
+    return any(edge.kind != EdgeKind.WW and _updated_without_seeing(graph, edge.before, edge.after) for edge in cycle)
+
+
+def _updated_without_seeing(graph: Graph, updater: TxnNumber, other: TxnNumber) -> bool:
+    """Return whether `updater` read and then wrote a key that `other` wrote too, and read no write of `other`."""
+    if updater in graph.successors(other, EdgeKind.WR):
+        return False
+
+    first_operations: dict[Key, str] = {}
+    for f, key, _value in graph.txns[updater].micro_ops:
+        first_operations.setdefault(key, f)
+    shared_keys = graph.txns[updater].written_keys() & graph.txns[other].written_keys()
+    return any(first_operations[key] == "r" for key in shared_keys)
 
 
 def escape_braces(text: str) -> str:
+    """Return text that `str.format` leaves unchanged."""
     return text.replace("{", "{{").replace("}", "}}")
 
 

@@ -1,39 +1,48 @@
 """The checks for isolation levels, from `read-uncommitted` to `strict-serializable`.
 
-All work alike: infer the dependency graph, find the anomalies that the level forbids, and report the smallest example
-of each.
+All work alike. They infer from the reads which transaction must come before which: the dependency graph. Then they
+find the *anomalies* that the level forbids, most of which are cycles in this graph, and report the smallest example of
+each. A history without anomalies passes only if its reads gave the check something to compare.
+
+The docstrings of the levels are shown to users. `anomalies` defines the names in them, such as G0. PL-1 to PL-3 are the
+levels of A. Adya, "Weak Consistency" (1999). A *session* is the sequence of transactions of one client process. A
+transaction is *indeterminate* if its client got no answer.
 """
 
 from collections.abc import Callable
-from typing import Any, ClassVar
+from typing import ClassVar
 
-from chaosctl.checkers.check import count_text
+from chaosctl.checkers.evidence import count_text
 from chaosctl.checkers.isolation.anomalies import LEVELS, Anomaly, Level
 from chaosctl.checkers.isolation.cycles import cycles_of
-from chaosctl.checkers.isolation.graph import IS_RW, Kind
-from chaosctl.checkers.isolation.inference import Inference, link_conflicts, step_text
+from chaosctl.checkers.isolation.graph import IS_RW, Edge, EdgeKind
+from chaosctl.checkers.isolation.inference import Inference, explain_edge, link_conflicts
 from chaosctl.checkers.isolation.list_append import ListAppend
 from chaosctl.checkers.isolation.rw_register import RwRegister
 from chaosctl.checkers.isolation.saturation import MAX_SATURATED_TXNS
-from chaosctl.checkers.isolation.txns import InvalidHistory, Txn, kind_of, parts_text, txns_of
-from chaosctl.checkers.sentences import who
+from chaosctl.checkers.isolation.txns import InvalidHistory, Key, Txn, TxnNumber, data_type_of, micro_ops_text, txns_of
+from chaosctl.checkers.sentences import caller_name
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import too_few
+from chaosctl.verdict.advice import too_few_operations
 from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested
 
 MAX_EXPLAINED_ANOMALIES = 5
+"""A report gives an example of this many anomalies, and only names the others."""
 
 MAX_SHOWN_TXNS = 12
+"""An example lists at most this many transactions, and as many edges."""
 
 OUTCOME_NOTES = {"ok": "", "info": " (no answer)", "fail": " (failed)"}
+"""What a report adds after a transaction, by its outcome."""
 
 
 class Isolation:
-    """Base class of the checks. `level` is a key of LEVELS."""
+    """What the checks of all levels do. Each subclass only names its level."""
 
     needs: ClassVar[tuple[str, ...]] = ("f:txn", "complete")
     level: ClassVar[str]
+    """A key of LEVELS."""
 
     def judge(self, recording: Recording) -> CheckResult:
         try:
@@ -45,26 +54,31 @@ class Isolation:
         level = LEVELS[self.level]
         txns = txns_of(recording)
         inference = _infer(txns, level, recording.info.initial_value)
-        if "G-SI" in level.forbids:
+        if "G-SI" in level.forbids:  # Snapshot isolation: two writers of one key must not overlap.
             link_conflicts(inference.graph)
         anomalies = [anomaly for anomaly in inference.anomalies if anomaly.name in level.forbids]
         anomalies += cycles_of(inference.graph, level)
         if anomalies:
-            return _violation(inference, anomalies)
-        committed = sum(txn.outcome == "ok" for txn in txns)
-        edges = sum(map(len, inference.graph.out))
-        if not inference.reads:
-            return too_few(recording, "No transaction read a key that it had not written itself. Add such reads.")
-        if not edges:
-            return too_few(
-                recording, "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
-            )
+            return _report_anomalies(inference, anomalies)
+        return self._judge_without_anomalies(recording, inference)
+
+    def _judge_without_anomalies(self, recording: Recording, inference: Inference) -> CheckResult:
+        """Pass, unless the history could not have shown an anomaly or the graph lacks some of its edges."""
+        committed = sum(txn.outcome == "ok" for txn in inference.txns)
+        edge_count = sum(map(len, inference.graph.outgoing))
+        if not inference.read_count:
+            why = "No transaction read a key that it had not written itself. Add such reads."
+            return too_few_operations(recording, why)
+        if not edge_count:
+            why = "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
+            return too_few_operations(recording, why)
         if not inference.is_complete:
             return untested("Too many transactions overwrote values of the same key. Use more keys.")
-        why = f"{count_text(inference.reads, 'read')} compared: no anomaly that {self.level} forbids."
+
+        why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level} forbids."
         if not inference.is_saturated:
             why += f" Anomalies that follow from several reads are sought in {MAX_SATURATED_TXNS} transactions at most."
-        return passed(why, transactions=committed, dependencies=edges)
+        return passed(why, transactions=committed, dependencies=edge_count)
 
 
 class ReadUncommitted(Isolation):
@@ -149,14 +163,17 @@ class StrictSerializable(Isolation):
     level = "strict-serializable"
 
 
-def _infer(txns: list[Txn], level: Level, initial: Callable[[Any], Any]) -> Inference:
+def _infer(txns: list[Txn], level: Level, initial: Callable[[Key], object]) -> Inference:
     """Infer dependencies. `initial` returns a key's value before the history. Raises InvalidHistory."""
-    if kind_of(txns) == "list-append":
+    if data_type_of(txns) == "list-append":
         return ListAppend(txns, initial, level)
     return RwRegister(txns, initial, level)
 
 
-def _violation(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
+# The report of a violation.
+
+
+def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
     """Report the smallest example of each anomaly, and attach the most severe cycle for the drawing."""
     by_name: dict[str, list[Anomaly]] = {}
     for anomaly in anomalies:
@@ -171,50 +188,62 @@ def _violation(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
     why = f"{worst.name}: {worst.meaning}."
     if others:
         why += f" Also: {', '.join(anomaly.name for anomaly in others)}."
+
     counts = {name: len(group) for name, group in by_name.items()}
-    drawn = next((anomaly for anomaly in examples if anomaly.edges), None)
-    cycle = None if drawn is None else _cycle(inference, drawn)
+    worst_cycle = next((anomaly for anomaly in examples if anomaly.edges), None)
+    cycle = None if worst_cycle is None else _cycle_diagram(inference, worst_cycle)
     return CheckResult(Verdict.FAIL, why, evidence, counts, cycle=cycle)
 
 
 def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
     """Describe an anomaly: its transactions, and the reason for each edge."""
-    names = _names(anomaly)
-    calls = {number: inference.txns[number].call for number in dict.fromkeys(anomaly.txns)}
-    lines = []
-    for number, call in list(calls.items())[:MAX_SHOWN_TXNS]:
-        text = f"{names[f'T{number}']} is {who(call)}: {parts_text(call.last.value)}{OUTCOME_NOTES[call.outcome]}"
-        lines.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
-    lines += [Evidence(line.format_map(names)) for line in anomaly.lines]
+    names = _short_names(anomaly)
+    evidence = []
+    for number, name in list(names.items())[:MAX_SHOWN_TXNS]:
+        call = inference.txns[number].call
+        text = f"{name} is {caller_name(call)}: {micro_ops_text(call.last.value)}{OUTCOME_NOTES[call.outcome]}"
+        evidence.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
+
+    # The lines of an anomaly name transactions by number. If transaction 57 comes first here, "{T57}" becomes "T1".
+    placeholders = {f"T{number}": name for number, name in names.items()}
+    evidence += [Evidence(line.format_map(placeholders)) for line in anomaly.lines]
+
     for edge in anomaly.edges[:MAX_SHOWN_TXNS]:
-        a = names[f"T{edge.before}"]
-        b = names[f"T{edge.after}"]
-        lines.append(Evidence(f"{a} < {b} ({_edge_label(edge.kind)}): {step_text(inference, edge).format(a=a, b=b)}"))
-    return lines
+        order = f"{names[edge.before]} < {names[edge.after]}"
+        evidence.append(Evidence(f"{order} ({_edge_label(edge.kind)}): {_edge_reason(inference, edge, names)}"))
+    return evidence
 
 
-def _cycle(inference: Inference, anomaly: Anomaly) -> Cycle:
-    names = _names(anomaly)
-    steps = []
-    for edge in anomaly.edges:
-        a = names[f"T{edge.before}"]
-        b = names[f"T{edge.after}"]
-        before = inference.txns[edge.before]
-        after = inference.txns[edge.after]
-        why = step_text(inference, edge).format(a=a, b=b)
-        steps.append(CycleStep(before=before.begun, after=after.begun, kind=_edge_label(edge.kind), why=why))
+def _cycle_diagram(inference: Inference, anomaly: Anomaly) -> Cycle:
+    """Return the data for the drawing, which names each transaction by the row of its invocation."""
+    names = _short_names(anomaly)
+    steps = [
+        CycleStep(
+            before=inference.txns[edge.before].begin_row,
+            after=inference.txns[edge.after].begin_row,
+            kind=_edge_label(edge.kind),
+            why=_edge_reason(inference, edge, names),
+        )
+        for edge in anomaly.edges
+    ]
     return Cycle(name=anomaly.name, meaning=anomaly.meaning, steps=steps)
 
 
-def _names(anomaly: Anomaly) -> dict[str, str]:
-    """Map the placeholders in an anomaly's explanations to T1, T2 and so on."""
-    return {f"T{number}": f"T{place}" for place, number in enumerate(dict.fromkeys(anomaly.txns), 1)}
+def _short_names(anomaly: Anomaly) -> dict[TxnNumber, str]:
+    """Name the transactions of an anomaly T1, T2 and so on."""
+    distinct = dict.fromkeys(anomaly.txns)
+    return {number: f"T{position}" for position, number in enumerate(distinct, start=1)}
 
 
-def _edge_label(kind: Kind) -> str:
+def _edge_reason(inference: Inference, edge: Edge, names: dict[TxnNumber, str]) -> str:
+    """Return the sentence that says why one transaction must come before the other, with their short names."""
+    return explain_edge(inference, edge).format(a=names[edge.before], b=names[edge.after])
+
+
+def _edge_label(kind: EdgeKind) -> str:
     """Return ww, wr, rw or time."""
-    if kind is Kind.ORDER:
+    if kind is EdgeKind.ORDER:
         return "time"
-    if kind is Kind.CONFLICT or IS_RW[kind]:
+    if kind is EdgeKind.CONFLICT or IS_RW[kind]:
         return "rw"
-    return "wr" if kind is Kind.WR else "ww"
+    return "wr" if kind is EdgeKind.WR else "ww"

@@ -1,8 +1,17 @@
 """Derives further dependencies between transactions on registers, until no new one follows.
 
-No write can come between another write and a read of it. So if the reader of version v must have seen a write w of the
-same key, w precedes v. And if v precedes w, every reader of v missed w. R. Biswas and C. Enea, "On the Complexity of
+A read of a register shows who wrote the value, but not which writes came before or after. Two rules reveal more,
+because a read returns the latest write that its transaction can see:
+
+- If a transaction read version v and must also have seen a write w of that key, then w precedes v. This is a ww edge.
+- If v precedes w, every reader of v missed w. This is an rw edge.
+
+A new edge can make the rules apply again, so `saturate` repeats them. R. Biswas and C. Enea, "On the Complexity of
 Checking Transactional Consistency" (OOPSLA 2019), section 4.
+
+    T1: write x = 1, write y = 1
+    T2: write x = 2
+    T3: read y = 1, read x = 2      T3 saw T1, so x = 1 precedes x = 2: T1 --ww--> T2
 
 Under serializability, a transaction sees all that precede it. Under snapshot isolation, an rw edge orders two commits,
 but the later transaction need not see the earlier one (A. Cerone and A. Gotsman, 2016).
@@ -14,28 +23,25 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from chaosctl.checkers.isolation.digraph import reachability
-from chaosctl.checkers.isolation.graph import RW_KINDS, WW_KINDS, Graph, Kind, Order, View
-from chaosctl.checkers.isolation.txns import Key
+from chaosctl.checkers.isolation.graph import RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, Order, View
+from chaosctl.checkers.isolation.txns import Key, TxnNumber
 
 MAX_SATURATED_TXNS = 5_000
 """The transitive closure needs n² bits. For 5,000 transactions it takes 6 MB and a few seconds."""
 
 WW_RW_KINDS = {
-    Order.NONE: (Kind.WW, Kind.RW),
-    Order.PROCESS: (Kind.WW_PROCESS, Kind.RW_PROCESS),
-    Order.REALTIME: (Kind.WW_REALTIME, Kind.RW_REALTIME),
+    Order.NONE: (EdgeKind.WW, EdgeKind.RW),
+    Order.PROCESS: (EdgeKind.WW_PROCESS, EdgeKind.RW_PROCESS),
+    Order.REALTIME: (EdgeKind.WW_REALTIME, EdgeKind.RW_REALTIME),
 }
-"""The ww and rw kinds for edges that were inferred with the help of each order."""
+"""The kinds for a new ww and rw edge, by the order in time (none, session or real time) that the edge relies on."""
 
 Version = Hashable
 """A value of a register. Each is written only once, so it identifies its write."""
-Writers = dict[Version, int]
+Writers = dict[Version, TxnNumber]
 """The writer of each version of a key."""
-Readers = dict[Version, list[int]]
+Readers = dict[Version, list[TxnNumber]]
 """The readers of each version of a key."""
-
-DerivedEdge = tuple[int, int, Kind]
-"""The source, the target and the kind of an edge."""
 
 
 class KeyAccesses(NamedTuple):
@@ -64,32 +70,33 @@ class Reason(NamedTuple):
     key: Key
     earlier: Version
     later: Version
-    reader: int | None = None
+    reader: TxnNumber | None = None
     """The third transaction of SEEN_BY_READER."""
 
 
-def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: bool) -> dict[DerivedEdge, Reason]:
-    """Add the implied edges to the graph, and return the reason for each. Stops once the graph has a cycle.
+def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: bool) -> dict[Edge, Reason]:
+    """Add the implied edges to the graph, and return the reason for each.
 
+    It stops early once the graph has a cycle, because that already proves a violation.
     `is_serial` selects the rules of serializability instead of snapshot isolation.
     """
-    kinds = (*WW_KINDS[order], Kind.WR, *RW_KINDS[order])
-    derived: dict[DerivedEdge, Reason] = {}
+    kinds = (*WW_KINDS[order], EdgeKind.WR, *RW_KINDS[order])
+    derived: dict[Edge, Reason] = {}
     while True:
         view = View(graph, range(len(graph.txns)), kinds, order, nonadjacent_rw=not is_serial)
-        closure = _closure(view, len(graph.txns), is_serial=is_serial)
+        closure = _transitive_closure(view, len(graph.txns), is_serial=is_serial)
         if closure is None:
             return derived
-        new = {
-            edge: reason
-            for accesses in keys
-            for edge, reason in _implied_edges(closure, accesses, order)
-            if edge not in derived
-        }
-        if not new:
+
+        new_edges: dict[Edge, Reason] = {}
+        for accesses in keys:
+            implied = _implied_edges(closure, accesses, order)
+            new_edges |= {edge: reason for edge, reason in implied if edge not in derived}
+        if not new_edges:
             return derived
-        derived |= new
-        for source, target, kind in new:
+
+        derived |= new_edges
+        for source, target, kind in new_edges:
             graph.link(source, target, kind)
 
 
@@ -104,22 +111,26 @@ class _Closure:
     visible_to: list[int]
 
 
-def _closure(view: View, count: int, *, is_serial: bool) -> _Closure | None:
-    """Return the transitive closure of a view with `count` transactions, or None if it has a cycle."""
+def _transitive_closure(view: View, txn_count: int, *, is_serial: bool) -> _Closure | None:
+    """Return the transitive closure of a view with `txn_count` transactions, or None if it has a cycle."""
     if is_serial:
-        serial = reachability(view.adjacent(), count)
+        serial = reachability(view.adjacency(), txn_count)
         return None if serial is None else _Closure(serial, serial)
-    # A path orders commits if it does not start with an rw edge, so it starts at an odd node (see `View`).
-    # It implies visibility if it does not end with one either, so it ends at an even node.
-    halves = reachability(view.adjacent(), 2 * count)
-    if halves is None:
+
+    # For snapshot isolation the view has two nodes for transaction i. Rw edges lead to node 2i + 1 and cannot leave it.
+    # All other edges lead to node 2i. A path from a to b proves that a commits first only if its first edge is not rw:
+    # a transaction that missed a write may still commit after the writer. So we take the paths from the odd nodes.
+    # If the path ends at an even node, its last edge is not rw either. Then b began after a had committed, and sees a.
+    split_closure = reachability(view.adjacency(), 2 * txn_count)
+    if split_closure is None:
         return None
-    commits_before, visible_to = [], []
-    for bits in halves[1 : 2 * count : 2]:
-        seen = _even_bits(bits)
-        missed = _even_bits(bits >> 1)
-        visible_to.append(seen)
-        commits_before.append(seen | missed)
+    commits_before = []
+    visible_to = []
+    for bits in split_closure[1 : 2 * txn_count : 2]:
+        reached_at_even_node = _even_bits(bits)
+        reached_at_odd_node = _even_bits(bits >> 1)
+        visible_to.append(reached_at_even_node)
+        commits_before.append(reached_at_even_node | reached_at_odd_node)
     return _Closure(commits_before, visible_to)
 
 
@@ -129,7 +140,7 @@ def _even_bits(bits: int) -> int:
     return int(lowest_first[::2][::-1], 2)
 
 
-def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> Iterator[tuple[DerivedEdge, Reason]]:
+def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> Iterator[tuple[Edge, Reason]]:
     """Yield the edges that the reads of one key imply and the closure still lacks."""
     key, writers, readers = accesses
     ww, rw = WW_RW_KINDS[order]
@@ -141,15 +152,18 @@ def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> It
         for other_version, other in writers.items():
             if other == writer:
                 continue
+
             # A reader saw the other write too, so that write precedes this version.
             if visible_to[other] & reader_bits and not visible_to[other] >> writer & 1:
                 reader = next(number for number in version_readers if visible_to[other] >> number & 1)
-                yield (other, writer, ww), Reason(Rule.SEEN_BY_READER, key, other_version, version, reader)
+                yield Edge(other, writer, ww), Reason(Rule.SEEN_BY_READER, key, other_version, version, reader)
+
             if not commits_before[writer] >> other & 1:
                 continue
-            # The other writer commits later, so it overwrote this version, and all its readers missed that.
+            # The other writer commits later. Two writers of one key cannot overlap, so it saw and overwrote this
+            # version. The readers of this version therefore missed its write.
             if not visible_to[writer] >> other & 1:
-                yield (writer, other, ww), Reason(Rule.COMMIT_ORDER, key, version, other_version)
+                yield Edge(writer, other, ww), Reason(Rule.COMMIT_ORDER, key, version, other_version)
             for reader in version_readers:
                 if reader != other and not commits_before[reader] >> other & 1:
-                    yield (reader, other, rw), Reason(Rule.MISSED_BY_READER, key, version, other_version)
+                    yield Edge(reader, other, rw), Reason(Rule.MISSED_BY_READER, key, version, other_version)

@@ -1,8 +1,17 @@
-"""The types as which checks and metrics read the rows of events.jsonl.gz, one module per subject.
+"""Typed views of the rows of events.jsonl.gz, for checks and metrics. There is one module per subject.
 
-A type here is the reader's contract: the fields that an event must have, whichever program emitted it. It is separate
-from the classes that patterns emit, because several patterns, real servers and users' programs share one event name and
-add different fields. Fields that a type does not list are ignored.
+An *event* is a record of something that happened during a run, such as a vote. Nodes emit most events. The *runner*,
+the part of chaosctl that starts the nodes and injects faults, records the others.
+
+A type here lists the fields that a reader needs, whichever program emitted the event. Other fields are ignored. The
+built-in protocols (*patterns*) emit events with classes of their own. We do not read with those, because patterns, real
+servers and users' programs share one event name and add different fields.
+
+    class Voted(RecordedEvent):     # Reads the rows with "event": "voted".
+        term: int
+        candidate: str
+
+    votes = events_of(recording, Voted)
 """
 
 from typing import Any, ClassVar, Self
@@ -10,7 +19,7 @@ from typing import Any, ClassVar, Self
 import msgspec
 
 from chaosctl.events import snake_case
-from chaosctl.history.records import Event
+from chaosctl.history.records import EventRow
 
 
 class MalformedEventError(ValueError):
@@ -23,7 +32,10 @@ class RecordedEvent(msgspec.Struct, gc=False, tag_field="event", tag=snake_case)
     from_runner: ClassVar[bool] = False
     """Whether the runner records the event. Otherwise a node emits it."""
     marker: ClassVar[str] = ""
-    """If unrelated events have the same name: the field that only this one has."""
+    """A field that a row must have to be read as this type. Empty if the name is enough.
+
+    Unrelated events may share a name. Paxos and a task queue both emit "accepted", but only the latter has a "task".
+    """
 
     name: str
     time: int
@@ -31,12 +43,15 @@ class RecordedEvent(msgspec.Struct, gc=False, tag_field="event", tag=snake_case)
     node: str
     role: str
     incarnation: int
-    """How often the node had restarted when it sent the event. See also `events.incarnation_of`."""
+    """How often the node had restarted when it sent the event.
+
+    A node may save an event, crash, and send it after the restart. `events.incarnation_of` gives the earlier count.
+    """
     id: str
     """Identifies the event if a node sends it again. May be empty."""
 
     @classmethod
-    def from_row(cls, row: Event) -> Self:
+    def from_row(cls, row: EventRow) -> Self:
         """Validate a row as this type, whatever its name.
 
         Raises:
@@ -44,7 +59,8 @@ class RecordedEvent(msgspec.Struct, gc=False, tag_field="event", tag=snake_case)
 
         """
         values = {
-            "incarnation": row.incarnation,  # The runner's events have it among their fields.
+            # This comes first so that the fields override it: the runner's events have the incarnation among them.
+            "incarnation": row.incarnation,
             **cls.normalize(row.fields),
             "name": row.event,
             "time": row.time,

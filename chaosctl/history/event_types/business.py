@@ -1,6 +1,16 @@
-"""Events of two applications: a leader that hands tasks to workers, and a shop."""
+"""Events of two applications: a leader that hands tasks to workers, and a shop.
+
+In the first, a leader takes tasks from clients and lets workers run them. A *standby* takes over if the leader fails.
+An *epoch* numbers the leaders: each new one has a higher epoch. In the shop, *storefronts* take orders and *stocks*
+hold the units of each item.
+
+Each class reads the recorded events that have its name in snake case, or its `tag`. If unrelated events share that
+name, `marker` names a field that only this one has.
+"""
 
 from chaosctl.history.event_types import RecordedEvent
+
+# The leader and its workers.
 
 
 class EpochEvent(RecordedEvent):
@@ -14,7 +24,7 @@ class Promoted(EpochEvent):
 
 
 class Serving(EpochEvent):
-    """A new leader finished its recovery."""
+    """A new leader finished its recovery, and now takes tasks."""
 
     done: int
     """How many completed tasks it knows."""
@@ -44,6 +54,10 @@ class TaskFinished(TaskEvent, tag="finished"):
     """The leader recorded which run of a task counts."""
 
     run: str
+    """The ID of that run."""
+
+
+# The shop.
 
 
 class StockEvent(RecordedEvent):

@@ -1,4 +1,10 @@
-"""Events of Paxos and of replicated logs. Single-decree protocols may omit `slot`."""
+"""Events of Paxos and of replicated logs, as checks and metrics read them.
+
+The names follow Lamport's "Paxos Made Simple" and the Raft paper. A *slot* is a position in the log of Multi-Paxos.
+A protocol that chooses only one value may omit `slot`. A *term* is the period of one leader in Raft.
+
+Each class reads the recorded events that have its name in snake case, or its `tag`.
+"""
 
 from typing import Any
 
@@ -13,12 +19,18 @@ def as_ballot(ballot: Any) -> Ballot:
     return tuple(ballot) if isinstance(ballot, list | tuple) else (ballot,)
 
 
+# Paxos.
+
+
 class PaxosEvent(RecordedEvent):
     """An event that may name a ballot."""
 
     @staticmethod
     def normalize(fields: dict[str, Any]) -> dict[str, Any]:
-        return fields | {"ballot": as_ballot(fields["ballot"])} if "ballot" in fields else fields
+        """Accept a single number as a ballot."""
+        if "ballot" not in fields:
+            return fields
+        return fields | {"ballot": as_ballot(fields["ballot"])}
 
 
 class Promised(PaxosEvent):
@@ -65,6 +77,9 @@ class ChosenSeen(Learned):
     """A proposer concluded that its value is chosen."""
 
 
+# Replicated logs.
+
+
 class LogEvent(RecordedEvent):
     """Something happened at an index of a node's log. Indexes start at 1."""
 
@@ -99,16 +114,22 @@ class SnapshotInstalled(LogEvent, tag="installed"):
 
 
 class LeadsWith(RecordedEvent):
-    """A new leader described its log."""
+    """A new leader described the log with which it begins its term."""
 
     term: int
     last: int
     """The index of its last entry."""
     terms: list[tuple[int, int]]
-    """(first index, term) for each run of entries with the same term, in order."""
+    """(first index, term) for each run of entries with the same term, in order.
+
+    A log whose entries have the terms 1, 1, 1, 4, 4 gives [(1, 1), (4, 4)].
+    """
 
     def term_at(self, index: int) -> int | None:
-        """Return the term of an entry, or None if the log is too short."""
+        """Return the term of an entry, None if the log is too short, and 0 for an index before the first run."""
         if index > self.last:
             return None
-        return next((term for first, term in reversed(self.terms) if first <= index), 0)
+        for first_index, term in reversed(self.terms):
+            if first_index <= index:
+                return term
+        return 0

@@ -1,8 +1,17 @@
-"""Events of elections, leases, fencing and failure detectors."""
+"""Events of elections, leases, fencing and failure detectors, as checks and metrics read them.
+
+A *term* numbers the elections, and should have at most one leader. A *lease* makes a node the leader for a limited
+time, and *grantors* are the nodes that vote on it. Each lease has a growing number, its *fencing token*. The holder
+sends the token with each write, so that a shared resource can refuse the writes of an earlier holder.
+
+Each class reads the recorded events that have its name in snake case, or its `tag`.
+"""
 
 from typing import Any
 
 from chaosctl.history.event_types import RecordedEvent
+
+# Elections.
 
 
 class TermEvent(RecordedEvent):
@@ -12,11 +21,14 @@ class TermEvent(RecordedEvent):
 
     @staticmethod
     def normalize(fields: dict[str, Any]) -> dict[str, Any]:
-        return {"term": fields["epoch"]} | fields if "epoch" in fields else fields
+        """Read `epoch` as the term, unless the event has both."""
+        if "epoch" not in fields:
+            return fields
+        return {"term": fields["epoch"]} | fields
 
 
 class BecameCandidate(TermEvent):
-    """A node asked for votes. The event is not durable: a crash may undo the candidacy."""
+    """A node asked for votes. It reports this without waiting for its disk, so a crash may undo the candidacy."""
 
 
 class Voted(TermEvent):
@@ -37,6 +49,7 @@ class BecameLeader(TermEvent):
 
     @property
     def leader(self) -> str:
+        """The winner. `LeaderSeen` has a field of this name, so readers can treat both events alike."""
         return self.node
 
 
@@ -47,10 +60,11 @@ class LeaderSeen(TermEvent):
 
 
 class LeaderClaim(TermEvent):
-    """A row with the name in `RunInfo.leader_event`. Its term is 0 if the system does not number its terms."""
+    """A node said that it leads. Each system has its own name for this event: see `RunInfo.leader_event`."""
 
     @staticmethod
     def normalize(fields: dict[str, Any]) -> dict[str, Any]:
+        """Keep only the term. It is 0 for a system that does not number its terms."""
         term = TermEvent.normalize(fields).get("term")
         return {"term": int(term) if isinstance(term, int) else 0}
 
@@ -59,8 +73,11 @@ class SteppedDown(RecordedEvent):
     """A leader gave up its role."""
 
 
+# Leases and fencing.
+
+
 class LeaseAcquired(BecameLeader, tag="became_leader", kw_only=True):
-    """A node became leader for a limited time."""
+    """A node became leader for a limited time. This reads the same rows as `BecameLeader`, but requires `at_most`."""
 
     at_most: float
     """Seconds until the lease expires at the latest, on a clock without drift."""
@@ -79,10 +96,14 @@ class WorkWritten(RecordedEvent, tag="written"):
     holder: str = ""
 
 
+# Failure detectors.
+
+
 class SuspicionChange(RecordedEvent):
-    """A failure detector changed its opinion `of` another node."""
+    """A failure detector changed its opinion of another node."""
 
     of: str = ""
+    """The other node."""
 
 
 class Suspected(SuspicionChange):

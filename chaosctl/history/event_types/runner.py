@@ -1,9 +1,16 @@
-"""Events that the runner records about processes, their output and the machine. Times are in nanoseconds."""
+"""Events that the runner records about processes, their output and the machine.
+
+The *runner* is the part of chaosctl that starts the nodes, carries their messages and injects faults. A node reads
+messages as lines of JSON on its input, and writes them to its output. Its first message is `init`.
+
+The runner writes these events with `Journal.event`, and checks and reports read them back with the same classes. An
+event's name is that of its class in snake case, or its `tag`. Times are in nanoseconds.
+"""
 
 from typing import Self
 
 from chaosctl.history.event_types import RecordedEvent
-from chaosctl.history.records import Unserved
+from chaosctl.history.records import UnservedOperation
 from chaosctl.node.messages import RUNNER
 
 
@@ -61,10 +68,11 @@ class Exited(RunnerEvent):
     expected: bool = True
     """False if the node exited on its own."""
     was_starting: bool = False
+    """Whether the node was still starting up."""
     error: str = ""
     """The line of stderr that most likely gives the cause."""
     bug: str | None = None
-    """The exception, if the node ran a built-in pattern."""
+    """The exception, if the node ran one of chaosctl's built-in protocols (patterns)."""
 
 
 class Unread(RunnerEvent):
@@ -81,20 +89,22 @@ class Synced(RunnerEvent):
 
 
 class PointReached(RunnerEvent):
-    """A node reached an armed point for the nth time."""
+    """A node passed a *point* for the nth time: a named place in its code, at which a fault is waiting to strike."""
 
     point: str
     nth: int
 
 
 class UnlabelledTraffic(RunnerEvent):
-    """A program's traffic cannot be read, or goes past chaosctl. `dest` is a node or an address, `why` a sentence."""
+    """chaosctl cannot read a program's traffic, or the traffic bypasses it. So no fault can aim at these messages."""
 
     dest: str
+    """The receiver: a node or an address."""
     why: str
+    """A sentence for the user."""
 
 
-# Recovery.
+# Recovery. A *stepwise* run injects its faults one at a time, and waits after each until the system serves again.
 
 
 class StepEnded(RunnerEvent):
@@ -103,7 +113,7 @@ class StepEnded(RunnerEvent):
     fault: str
     has_recovered: bool = False
     held_back: tuple[str, ...] = ()
-    """Operations that clients did not send during the fault."""
+    """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
 
 
 class NotTried(RunnerEvent):
@@ -117,8 +127,10 @@ class NotRecovered(RunnerEvent):
     """The runner gave up waiting for the system to serve again after the last fault."""
 
     since_ns: int
+    """When the wait began."""
     timeout_ns: int
-    unserved: list[Unserved]
+    unserved: list[UnservedOperation]
+    """The operations that still did not succeed."""
     until_ns: int | None = None
     """When the wait ended, if that was before this event."""
 
@@ -194,7 +206,7 @@ class InboxFull(Problem, tag="inbox-full"):
 
 
 class LimitReached(Problem, tag="limit-reached"):
-    """A simulation used up its steps."""
+    """chaosctl ended a simulation because of a deadlock, a busy loop or a flood of events."""
 
 
 class CommandFailed(Problem, tag="command-failed"):
@@ -234,7 +246,7 @@ class ServerExited(ServerEvent):
     expected: bool = True
 
 
-# The machine.
+# The machine. If it is overloaded, timeouts expire without any fault. `--slowdown` stretches the experiment's times.
 
 
 class MachineBusy(RunnerEvent):
@@ -256,11 +268,15 @@ class MessagesLate(RunnerEvent):
 
     mean_ns: float
     slowdown_needed: float = 0
+    """As in `MachineBusy`."""
 
 
 class RateNotKept(RunnerEvent):
-    """chaosctl sent `late` of `due` operations too late, by up to `lag_ns`."""
+    """chaosctl could not send operations as fast as the experiment asked."""
 
     late: int
+    """How many operations it sent too late."""
     due: int
+    """How many operations it sent in all."""
     lag_ns: float
+    """The longest delay."""

@@ -1,4 +1,11 @@
-"""Events in which replicas report what they stored, replaced and discarded."""
+"""Events in which replicas report what they stored, replaced and discarded.
+
+If no read returns a write, the store may have lost it, or a later write may have replaced it. Clients cannot tell
+which. So checks and metrics use these events to decide.
+
+Each class reads the recorded events that have its name in snake case, or its `tag`. If unrelated events share that
+name, `marker` names a field that only this one has.
+"""
 
 from typing import Any
 
@@ -23,7 +30,7 @@ class Stored(RecordedEvent):
 
 
 class Replaced(RecordedEvent):
-    """A write of `value` superseded the `values` that its coordinator had seen."""
+    """A write of `value` replaced the older `values`, which the node that coordinated the write had seen."""
 
     marker = "key"
 
@@ -33,7 +40,7 @@ class Replaced(RecordedEvent):
 
 
 class HandedBack(RecordedEvent):
-    """A node delivered a hinted write to `home`, the replica that it was meant for."""
+    """A node had kept a write for the unreachable replica `home`, and has now delivered it (hinted handoff)."""
 
     home: str
     key: int | str
@@ -48,7 +55,7 @@ class Sequenced(RecordedEvent):
 
 
 class LogTruncated(RecordedEvent, tag="discarded"):
-    """An old primary dropped all writes after the sequence number `base`."""
+    """An old primary dropped all writes after the sequence number `base`. `Discarded` reads the same event."""
 
     marker = "base"
 
@@ -56,7 +63,10 @@ class LogTruncated(RecordedEvent, tag="discarded"):
 
 
 class EntriesSaved(PaxosEvent, tag="accepted"):
-    """A replica of an account has the first `count` entries of a leader on disk."""
+    """A replica of a bank account has the first `count` entries of a leader's log on disk.
+
+    The replica reports this as an acceptance in Paxos: the ballot identifies the leader, and the value is the count.
+    """
 
     ballot: Ballot
     count: int = msgspec.field(name="value")

@@ -1,4 +1,12 @@
-"""Events of distributed transactions, and of the messages and reconcilers that complete them."""
+"""Events of distributed transactions, and of the messages and reconcilers that complete them.
+
+The usual transaction is a transfer between accounts on different nodes. A *coordinator* decides its outcome, and each
+*participant* applies its own part, its *branch*. Some protocols commit the parts one after the other instead, and undo
+the earlier ones with a *compensation* if a later one is refused.
+
+Each class reads the recorded events that have its name in snake case, or its `tag`. If unrelated events share that
+name, `marker` names a field that only this one has.
+"""
 
 from typing import Literal
 
@@ -9,7 +17,7 @@ Effects = dict[str, int]
 
 
 class TransactionEvent(RecordedEvent):
-    """A step of a transaction. Logs and Paxos also commit and refuse, but without a `gid`."""
+    """A step of a transaction. Raft and Paxos also emit "committed" and "refused", but without a `gid`."""
 
     marker = "gid"
 
@@ -52,6 +60,7 @@ class AcceptedTransfer(TransactionEvent):
     """A node took on a transfer whose parts will commit one after the other."""
 
     legs: Effects
+    """What the transfer adds to each account if no part is refused, such as {"a0": -5, "a1": 5}."""
 
 
 # Participants.
@@ -90,7 +99,7 @@ class StepRefused(TransactionEvent, tag="refused"):
 
 
 class HeuristicDecision(Decision):
-    """A participant in doubt decided without the coordinator."""
+    """A prepared participant stopped waiting for the coordinator's decision, and chose an outcome itself."""
 
 
 class HeuristicMixed(TransactionEvent):
@@ -98,12 +107,14 @@ class HeuristicMixed(TransactionEvent):
 
 
 class Frozen(RecordedEvent):
-    """A participant of Try-Confirm-Cancel listed its reservations during an audit."""
+    """A participant of Try-Confirm-Cancel listed its reservations when a client read all balances."""
 
     accounts: dict[str, int]
+    """The amount that is reserved on each account."""
 
 
-# Outboxes and brokers.
+# Outboxes and brokers. An *outbox* is a table in which a node saves a message together with the change that caused it.
+# A *broker* carries messages to consumers. A message that the broker has given up on is a *dead letter*.
 
 
 class MessageEvent(RecordedEvent):
@@ -146,7 +157,7 @@ class Parked(MessageEvent):
     """An outbox set a message aside after too many attempts."""
 
 
-# Reconciliation.
+# Reconciliation. A *reconciler* compares the records of senders and receivers, and repairs the differences.
 
 
 class DiscrepancyEvent(TransactionEvent):

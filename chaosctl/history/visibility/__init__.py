@@ -2,9 +2,10 @@
 
 A read *misses* a write if the write was acknowledged before the read began, and the answer shows neither the write nor
 anything that may have replaced it. "Before" is the order of the history's rows, so concurrent operations never miss
-each other. A write is *lost* if a final read misses it.
+each other. A missed write may only be late. So at the end of a run, after the faults, clients read the data once more.
+A write is *lost* if such a *final read* misses it. `losses` has the exact rules.
 
-Each data type has one function in `DATA_TYPES` that says what its reads miss.
+Metrics call `visibility_of`. Each data type has one function in `DATA_TYPES` that says what its reads miss.
 """
 
 from collections.abc import Callable
@@ -15,20 +16,20 @@ from chaosctl.history.visibility.accesses import Visibility
 from chaosctl.history.visibility.losses import unread_nodes
 
 DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
-    "key-value": registers.of_key_value,
-    "txn-rw-register": registers.of_register_transactions,
-    "g-set": sets.of_growing_set,
-    "broadcast": sets.of_growing_set,
-    "set": sets.of_sets,
-    "txn-list-append": sets.of_list_transactions,
-    "account": sets.of_account,
-    "shop": sets.of_shop,
-    "tasks": sets.of_tasks,
-    "g-counter": counters.of_counter,
-    "pn-counter": counters.of_counter,
-    "counter": counters.of_counters,
-    "queue": queues.of_queue,
-    "kafka": queues.of_logs,
+    "key-value": registers.compare_key_value,
+    "txn-rw-register": registers.compare_register_transactions,
+    "g-set": sets.compare_growing_set,
+    "broadcast": sets.compare_growing_set,
+    "set": sets.compare_sets,
+    "txn-list-append": sets.compare_list_transactions,
+    "account": sets.compare_account,
+    "shop": sets.compare_shop,
+    "tasks": sets.compare_tasks,
+    "g-counter": counters.compare_counter,
+    "pn-counter": counters.compare_counter,
+    "counter": counters.compare_counters,
+    "queue": queues.compare_queue,
+    "kafka": queues.compare_logs,
 }
 """The workloads whose reads show writes, each with the function that compares them."""
 
@@ -37,7 +38,10 @@ DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
 def visibility_of(recording: Recording) -> Visibility:
     """Return what reads missed and what is lost. It is empty for a workload that is not in `DATA_TYPES`."""
     if recording.info.workload not in DATA_TYPES:
-        return Visibility([], [], set())
-    result = DATA_TYPES[recording.info.workload](recording)
-    result.is_exact &= recording.complete and not unread_nodes(recording)
-    return result
+        return Visibility(writes=[], reads=[], lost=set())
+    compare = DATA_TYPES[recording.info.workload]
+    visibility = compare(recording)
+    # If the run was cut short or a node gave no final read, further writes may be lost without our knowing.
+    if not recording.complete or unread_nodes(recording):
+        visibility.is_exact = False
+    return visibility

@@ -1,4 +1,12 @@
-"""Writes and reads in a form that all data types share. Their order is that of the rows in the history."""
+"""Writes and reads in a form that all data types share. Their order is that of the rows in the history.
+
+Each data type turns its operations into `Write`s and `Read`s, and then fills in which writes each read *missed*: those
+that were acknowledged before the read began, and that its answer does not reflect. A write is *acknowledged* when
+its client gets a successful answer. The result is a `Visibility`, which also says which writes are lost for good.
+
+The functions below do the steps that data types share: they extract writes, select those that were acknowledged by
+some row, and make JSON values hashable.
+"""
 
 from bisect import bisect_left
 from collections import defaultdict
@@ -7,9 +15,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import NEVER
-from chaosctl.history.events import key_of
+from chaosctl.history.events import json_key
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import END_OF_TIME
 
 ONLY_KEY = ""
 """The key in workloads that have a single object."""
@@ -22,16 +30,17 @@ class Write:
     call: Call
     key: str
     value: Any
+    """The `hash_key` of what was written. For a counter, the amount."""
 
     @property
-    def begun(self) -> int:
+    def invocation_index(self) -> int:
         """Index of the invocation in the history."""
         return self.call.invoked.index
 
     @property
-    def acknowledged(self) -> int:
-        """Index of the acknowledgement in the history, or NEVER."""
-        return self.call.last.index if self.call.outcome == "ok" else NEVER
+    def ack_index(self) -> int:
+        """Index of the acknowledgement in the history, or END_OF_TIME if the write did not succeed."""
+        return self.call.last.index if self.call.outcome == "ok" else END_OF_TIME
 
 
 @dataclass(eq=False, slots=True)
@@ -42,51 +51,68 @@ class Read:
     key: str
     values: list[Any]
     missed: list[Write] = field(default_factory=list)
+    """The writes that were acknowledged before the read began, and that its answer does not reflect."""
     unmerged: list[Write] = field(default_factory=list)
-    """Surviving writes that had not arrived yet, even if the read returned a newer value."""
+    """Earlier writes that are not lost, but that no returned value is or has replaced.
+
+    The answering replica had not received them yet, even if it returned a newer value. This is known only for stores
+    whose nodes report what each write replaced.
+    """
     oldest_hidden: Write | None = None
-    """The oldest write that a stale read may lack without showing it, behind a sum or a newer value."""
+    """For a read that missed something: the oldest write that it may lack as well, although the answer cannot show it.
+
+    A sum does not say which increments it lacks, and a register does not show which older writes arrived. Metrics use
+    this write for an upper bound on how long a write stayed invisible.
+    """
 
     @property
-    def begun(self) -> int:
+    def invocation_index(self) -> int:
         """Index of the invocation in the history."""
         return self.call.invoked.index
 
 
 @dataclass
 class Visibility:
-    """Writes and reads of a run in order of invocation. Without `is_exact`, more than `lost` may be lost."""
+    """Writes and reads of a run in order of invocation."""
 
     writes: list[Write]
     reads: list[Read]
     lost: set[Write]
+    """The writes that the system took on and no longer has at the end of the run."""
     is_exact: bool = True
+    """False if more writes may be lost than `lost` has."""
 
 
-def micro_operations(recording: Recording, values: Callable[[Any], list[Any]]) -> tuple[list[Write], list[Read]]:
-    """Split transactions into writes and reads. `values` turns the result of a read into a list."""
+def micro_operations(recording: Recording, to_values: Callable[[Any], list[Any]]) -> tuple[list[Write], list[Read]]:
+    """Split transactions into writes and reads. `to_values` turns the result of a read into a list."""
     writes = []
     reads = []
     for call in calls_of(recording, "txn"):
-        for f, key, value in call.result or call.invoked.value:
+        steps = call.result or call.invoked.value  # Only a successful transaction has a result.
+        for f, key, value in steps:
             if f != "r":
                 writes.append(Write(call, str(key), hash_key(value)))
             elif call.outcome == "ok":
-                reads.append(Read(call, str(key), values(value)))
+                reads.append(Read(call, str(key), to_values(value)))
     return writes, reads
 
 
 def keyed_writes(recording: Recording, f: str) -> list[Write]:
     """Return the operations `f` that may have taken effect. Their values must be [key, value]."""
-    calls = [call for call in calls_of(recording, f) if call.outcome != "fail"]
-    return [Write(call, str(call.invoked.value[0]), hash_key(call.invoked.value[1])) for call in calls]
+    writes = []
+    for call in calls_of(recording, f):
+        if call.outcome != "fail":
+            key = call.invoked.value[0]
+            value = call.invoked.value[1]
+            writes.append(Write(call, str(key), hash_key(value)))
+    return writes
 
 
 def acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write]]:
     """Return the acknowledged writes of each key, in order of acknowledgement."""
     by_key: defaultdict[str, list[Write]] = defaultdict(list)
-    for write in sorted(writes, key=lambda write: write.acknowledged):
-        if write.acknowledged < NEVER:
+    for write in sorted(writes, key=lambda write: write.ack_index):
+        if write.ack_index < END_OF_TIME:
             by_key[write.key].append(write)
     return by_key
 
@@ -98,23 +124,24 @@ def acknowledged_before(writes: list[Write], call: Call) -> list[Write]:
 
 def count_acknowledged_before(writes: list[Write], call: Call) -> int:
     """Count the writes acknowledged before a call began. `writes` must be in order of acknowledgement."""
-    return bisect_left(writes, call.invoked.index, key=lambda write: write.acknowledged)
+    return bisect_left(writes, call.invoked.index, key=lambda write: write.ack_index)
 
 
-def acknowledged_between(writes: list[Write], start: int, end: int) -> list[Write]:
+def acknowledged_between(writes: list[Write], start_index: int, end_index: int) -> list[Write]:
     """Return the writes acknowledged between two row indexes. `writes` must be in order of acknowledgement."""
-    first = bisect_left(writes, start, key=lambda write: write.acknowledged)
-    stop = bisect_left(writes, end, key=lambda write: write.acknowledged)
-    return writes[first:stop]
+    start = bisect_left(writes, start_index, key=lambda write: write.ack_index)
+    stop = bisect_left(writes, end_index, key=lambda write: write.ack_index)
+    return writes[start:stop]
 
 
-def as_list(value: Any) -> list[Any]:
+def as_list(value: object) -> list[Any]:
+    """Return the elements of an answer. Anything but a list, such as null, has none."""
     return value if isinstance(value, list) else []
 
 
 def hash_key(value: Any) -> Hashable:
     """Return a hash key for a JSON value. Unlike in Python, 1, 1.0 and true differ."""
-    return value if type(value) in (int, str) else key_of(value)
+    return value if type(value) in (int, str) else json_key(value)
 
 
 def hash_keys(values: list[Any]) -> set[Hashable]:

@@ -1,10 +1,17 @@
-"""What the consumers of queues and logs miss. Each read returns only a part of the messages."""
+"""Which messages the consumers of queues and logs miss, and which are lost.
+
+A read *misses* a message that was acknowledged before the read began, and that it should have returned. But a dequeue
+or a poll returns only some of the messages, so an absent one is not always missed. Only two answers can miss one:
+
+    enqueue a, ok                   dequeue finds the queue empty      misses a
+    send a, b at offsets 0, 1       poll from 0 returns only b         misses a
+"""
 
 from bisect import bisect_left
 
-from chaosctl.history.calls import answered, calls_of
-from chaosctl.history.downtimes import NEVER
+from chaosctl.history.calls import calls_of, successful_calls
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 from chaosctl.history.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -20,56 +27,68 @@ from chaosctl.history.visibility.accesses import (
 from chaosctl.history.visibility.losses import missed_by_final_reads
 
 
-def of_queue(recording: Recording) -> Visibility:
+def compare_queue(recording: Recording) -> Visibility:
     """Compare the dequeues of a queue with its enqueues.
 
-    A dequeue that finds nothing misses the waiting messages, unless unanswered dequeues may have taken them all.
-    A message is lost if it was waiting at the last such dequeue, and never came out.
-    """
-    writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in answered(recording, "enqueue")]
-    dequeues = answered(recording, "dequeue")
-    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in dequeues]
-    # Positions in the history: the first dequeue of each message, and the dequeues without an answer.
-    dequeued_at = {hash_key(value): read.begun for read in reversed(reads) for value in read.values}
-    unanswered = [call.invoked.index for call in calls_of(recording, "dequeue") if call.outcome == "info"]
+    A dequeue that finds nothing misses the messages that were waiting during all of it. A message is lost if it was
+    waiting at the last such dequeue, and never came out.
 
-    acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
-    since = -1
-    waiting: list[Write] = []  # The messages in the queue at the position `since`.
+    A dequeue without an answer may have taken a message, and we do not know which. So two of them explain up to two
+    absent messages. If three are absent, all three count, because we cannot tell which of them were taken.
+    """
+    writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
+    dequeues = successful_calls(recording, "dequeue")
+    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in dequeues]
+
+    # The index in the history of each message's first dequeue, and those of the dequeues without an answer.
+    dequeued_at = {hash_key(value): read.invocation_index for read in reversed(reads) for value in read.values}
+    unanswered_at = [call.invoked.index for call in calls_of(recording, "dequeue") if call.outcome == "info"]
+
+    def still_queued(candidates: list[Write], index: int) -> list[Write]:
+        """Return the messages that no dequeue had begun to take by the row `index`."""
+        return [write for write in candidates if dequeued_at.get(write.value, END_OF_TIME) > index]
+
+    acknowledged_writes = acknowledged_by_key(writes)[ONLY_KEY]
+    index = BEFORE_FIRST_ROW
+    waiting: list[Write] = []  # The messages in the queue at `index`.
     empty_reads = [read for read in reads if not read.values]
     for read in empty_reads:
-        waiting += acknowledged_between(acknowledged, since, read.begun)
-        since = read.begun
-        waiting = [write for write in waiting if dequeued_at.get(write.value, NEVER) > since]
-        missed = [write for write in waiting if dequeued_at.get(write.value, NEVER) > read.call.last.index]
-        unanswered_so_far = bisect_left(unanswered, read.call.last.index)
-        if len(missed) > unanswered_so_far:
-            read.missed = missed
+        waiting += acknowledged_between(acknowledged_writes, index, read.invocation_index)
+        index = read.invocation_index
+        waiting = still_queued(waiting, index)
 
-    missing = {write for write in writes if write.value not in dequeued_at}
-    lost = missing.intersection(waiting)
-    if len(lost) <= len(unanswered):  # Each unanswered dequeue may have taken one.
+        waiting_throughout = still_queued(waiting, read.call.last.index)
+        unanswered_so_far = bisect_left(unanswered_at, read.call.last.index)
+        if len(waiting_throughout) > unanswered_so_far:
+            read.missed = waiting_throughout
+
+    never_dequeued = {write for write in writes if write.value not in dequeued_at}
+    lost = never_dequeued.intersection(waiting)
+    if len(lost) <= len(unanswered_at):  # Each unanswered dequeue may have taken one.
         lost = set()
-    return Visibility(writes, reads, lost, is_exact=lost == missing)
+    # Any other message that never came out may be lost too, or may still be in the queue.
+    return Visibility(writes, reads, lost, is_exact=lost == never_dequeued)
 
 
-def of_logs(recording: Recording) -> Visibility:
+def compare_logs(recording: Recording) -> Visibility:
     """Compare the polls of Kafka-style logs with their sends.
 
     A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
     the messages that it skips, or all from its offset on if it returns none.
     """
     writes = keyed_writes(recording, "send")
-    by_key = acknowledged_by_key(writes)
+    writes_by_key = acknowledged_by_key(writes)
+    offsets = {write: write.call.result for write in writes}  # The answer to a send is the message's offset.
+
     reads = []
-    offsets = {write: write.call.result for write in writes}
-    for call in answered(recording, "poll"):
-        for key, first in call.invoked.value.items():
+    for call in successful_calls(recording, "poll"):
+        for key, first_offset in call.invoked.value.items():
             log = call.result.get(key, [])
+            last_offset = max((offset for offset, _ in log), default=END_OF_TIME)
             read = Read(call, key, [message for _, message in log])
-            last = max((offset for offset, _ in log), default=NEVER)
-            shown = hash_keys(read.values)
-            earlier = acknowledged_before(by_key[key], call)
-            read.missed = [write for write in earlier if first <= offsets[write] <= last and write.value not in shown]
+            returned_values = hash_keys(read.values)
+            for write in acknowledged_before(writes_by_key[key], call):
+                if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
+                    read.missed.append(write)
             reads.append(read)
     return Visibility(writes, reads, missed_by_final_reads(reads))

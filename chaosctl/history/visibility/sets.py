@@ -1,13 +1,22 @@
-"""What the reads of sets and lists miss. A read returns all elements, so it shows exactly which writes it lacks."""
+"""Which writes the reads of collections miss: sets, lists, an account's entries, a shop's orders, and finished tasks.
+
+A read *misses* a write that was acknowledged before the read began and that its answer does not show. These reads
+return all elements, so they show exactly which writes they lack:
+
+    add 1, ok     add 2, ok     read returns [2]      misses the add of 1
+
+A write is *lost* if a *final read* misses it, one of those that clients send at the end of the run. `_compare_elements`
+has this common rule. Each public function adapts it to the operations of one workload.
+"""
 
 from bisect import bisect_right
 from itertools import accumulate
 
-from chaosctl.history.calls import answered, calls_of
-from chaosctl.history.downtimes import NEVER
+from chaosctl.history.calls import Call, calls_of, successful_calls
 from chaosctl.history.event_types.business import TaskAccepted
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import BEFORE_FIRST_ROW, END_OF_TIME
 from chaosctl.history.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -22,24 +31,27 @@ from chaosctl.history.visibility.accesses import (
     keyed_writes,
     micro_operations,
 )
-from chaosctl.history.visibility.losses import missed_by_final_reads, rolled_back, unread_nodes, vanished_writes
+from chaosctl.history.visibility.losses import missed_by_final_reads, rolled_back_writes, unread_nodes, vanished_writes
 
 
-def of_growing_set(recording: Recording) -> Visibility:
+def compare_growing_set(recording: Recording) -> Visibility:
     """Compare the reads of a grow-only set, or of a broadcast, with the added elements.
 
-    Only an acknowledged element can be lost. One that was merely read and then vanished is a dirty read.
+    Only an acknowledged element can be lost. If a read showed an unacknowledged one that later vanishes, the system
+    has broken no promise to the writer.
     """
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
     writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in adds]
-    reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in answered(recording, "read")]
-    result = _compare_elements(writes, reads)
-    unread = unread_nodes(recording)  # They may still have what they acknowledged.
-    result.lost = {write for write in result.lost if write.call.last.node not in unread}
-    return result
+    reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in successful_calls(recording, "read")]
+    visibility = _compare_elements(writes, reads)
+
+    # A node that answered no final read may still have the elements that it acknowledged, so these are not lost.
+    silent_nodes = unread_nodes(recording)
+    visibility.lost = {write for write in visibility.lost if write.call.last.node not in silent_nodes}
+    return visibility
 
 
-def of_sets(recording: Recording) -> Visibility:
+def compare_sets(recording: Recording) -> Visibility:
     """Compare the reads of one set per key with its `add` and `remove` operations.
 
     A read misses an add if it lacks the element and no client has asked to remove it. It misses a removal if it still
@@ -47,93 +59,117 @@ def of_sets(recording: Recording) -> Visibility:
     """
     adds = keyed_writes(recording, "add")
     removals = keyed_writes(recording, "remove")
-    reads = [Read(call, str(call.result[0]), as_list(call.result[1])) for call in answered(recording, "read")]
+    reads = [Read(call, str(call.result[0]), as_list(call.result[1])) for call in successful_calls(recording, "read")]
     _compare_elements(adds, reads)  # Fills in `missed` as if there were no removals.
 
     # Indexes in the history: the first removal and the last add of each element.
-    removed = {(write.key, write.value): write.begun for write in reversed(removals)}
-    added = {(write.key, write.value): write.begun for write in adds}
-    never_added_again = [write for write in removals if added.get((write.key, write.value), -1) < write.begun]
+    first_removal_at = {(write.key, write.value): write.invocation_index for write in reversed(removals)}
+    last_add_at = {(write.key, write.value): write.invocation_index for write in adds}
+    never_added_again = [
+        write
+        for write in removals
+        if last_add_at.get((write.key, write.value), BEFORE_FIRST_ROW) < write.invocation_index
+    ]
     by_key = acknowledged_by_key(never_added_again)
 
     for read in reads:
-        shown = hash_keys(read.values)
-        ended = read.call.last.index
-        earlier = acknowledged_before(by_key[read.key], read.call)
-        read.missed = [add for add in read.missed if removed.get((add.key, add.value), NEVER) > ended]
-        read.missed += [removal for removal in earlier if removal.value in shown]
+        returned_values = hash_keys(read.values)
+        completion_index = read.call.last.index
+        earlier_removals = acknowledged_before(by_key[read.key], read.call)
+        # A removal that began before the read ended may have taken effect, and so explains the absent element.
+        read.missed = [
+            add for add in read.missed if first_removal_at.get((add.key, add.value), END_OF_TIME) > completion_index
+        ]
+        read.missed += [removal for removal in earlier_removals if removal.value in returned_values]
+
     lost = {write for read in reads if read.call.invoked.final for write in read.missed}
-    return Visibility(sorted(adds + removals, key=lambda write: write.begun), reads, lost)
+    return Visibility(sorted(adds + removals, key=lambda write: write.invocation_index), reads, lost)
 
 
-def of_list_transactions(recording: Recording) -> Visibility:
+def compare_list_transactions(recording: Recording) -> Visibility:
     """Compare the lists that transactions read with their appends.
 
-    Keys that the workload stopped using have no final read. There an append is lost if the list went on without it.
+    The workload moves on to new keys, and the old ones get no final read. For those we look at the appends that have
+    *vanished*: reads missed them, and no later read returned them. Such an append is lost if the last read that missed
+    it has an element that was appended after it. It is also lost if a crash removed it from every node.
     """
-    result = _compare_elements(*micro_operations(recording, as_list))
-    begun = {(write.key, write.value): write.begun for write in result.writes}
-    vanished = vanished_writes(result.reads)
+    visibility = _compare_elements(*micro_operations(recording, as_list))
+
+    appended_at = {(write.key, write.value): write.invocation_index for write in visibility.writes}
+    vanished = vanished_writes(visibility.reads)
     for write, reads in vanished.items():
-        last_shown = hash_keys(reads[-1].values)
-        has_later_append = any(begun.get((write.key, value), -1) > write.acknowledged for value in last_shown)
+        latest_list = hash_keys(reads[-1].values)
+        has_later_append = any(
+            appended_at.get((write.key, value), BEFORE_FIRST_ROW) > write.ack_index for value in latest_list
+        )
         if has_later_append:
-            result.lost.add(write)
-    result.lost |= rolled_back(recording, vanished, result.reads)
-    result.is_exact = vanished.keys() <= result.lost
-    return result
+            visibility.lost.add(write)
+    visibility.lost |= rolled_back_writes(recording, vanished, visibility.reads)
+    visibility.is_exact = vanished.keys() <= visibility.lost
+    return visibility
 
 
-def of_account(recording: Recording) -> Visibility:
+def compare_account(recording: Recording) -> Visibility:
     """Compare the statements and balances of an account with its entries: deposits and withdrawals.
 
-    A statement lists the entries. A balance reports only a `place`, the line of the statement up to which it counts.
-    It misses the entries with a later place.
+    A statement lists the entries, and each entry's answer gives its `place`: its line in the statement. A balance lists
+    no entries, but gives the place up to which it has counted. So a balance at place 7 misses an entry at place 8, if
+    that entry was acknowledged before the balance was requested.
     """
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
     writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
-    statements = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "statement")]
-    result = _compare_elements(writes, statements)
+    statements = [_read_of_rows(call) for call in successful_calls(recording, "statement")]
+    visibility = _compare_elements(writes, statements)
 
-    acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
-    places = {write: write.call.result["place"] for write in acknowledged}
+    acknowledged_writes = acknowledged_by_key(writes)[ONLY_KEY]
+    places = {write: write.call.result["place"] for write in acknowledged_writes}
+    # Places need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.
     highest_places = list(accumulate(places.values(), max))
-    for call in answered(recording, "balance"):
+    for call in successful_calls(recording, "balance"):
         place = call.result["place"]
-        first = bisect_right(highest_places, place)  # No write before this one has a later place.
-        earlier = acknowledged[first : count_acknowledged_before(acknowledged, call)]
-        missed = [write for write in earlier if places[write] > place]
-        result.reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
-    result.reads.sort(key=lambda read: read.begun)
-    return result
+        start = bisect_right(highest_places, place)  # No write before this one has a later place.
+        earlier_writes = acknowledged_writes[start : count_acknowledged_before(acknowledged_writes, call)]
+        missed = [write for write in earlier_writes if places[write] > place]
+        visibility.reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
+    visibility.reads.sort(key=lambda read: read.invocation_index)
+    return visibility
 
 
-def of_shop(recording: Recording) -> Visibility:
-    """Compare the books of a shop with its orders. Each row of the books starts with the number of an order."""
-    writes = [Write(call, ONLY_KEY, call.result["number"]) for call in answered(recording, "order")]
-    books = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "books")]
+def compare_shop(recording: Recording) -> Visibility:
+    """Compare the `books` of a shop, an operation that lists the recorded orders, with the acknowledged orders."""
+    writes = [Write(call, ONLY_KEY, call.result["number"]) for call in successful_calls(recording, "order")]
+    books = [_read_of_rows(call) for call in successful_calls(recording, "books")]
     return _compare_elements(writes, books)
 
 
-def of_tasks(recording: Recording) -> Visibility:
+def compare_tasks(recording: Recording) -> Visibility:
     """Compare the finished tasks that audits list with the submitted ones.
 
-    A task that a leader reports as `accepted` must be done too, even if its client stopped waiting.
+    An `audit` is the read of this workload. A client may time out although the leader has accepted its task, which the
+    leader reports in an event. Such a task must be finished too, so it is lost if a final audit lacks it.
     """
     writes = [Write(call, ONLY_KEY, str(call.invoked.value)) for call in calls_of(recording, "task")]
-    audits = [Read(call, ONLY_KEY, list(call.result)) for call in answered(recording, "audit")]
-    result = _compare_elements(writes, audits)
-    accepted = {str(event.task) for event in events_of(recording, TaskAccepted)}
-    for audit in answered(recording, "audit", final=True):
-        result.lost.update(write for write in writes if write.value in accepted and write.value not in audit.result)
-    return result
+    audits = [Read(call, ONLY_KEY, list(call.result)) for call in successful_calls(recording, "audit")]
+    visibility = _compare_elements(writes, audits)
+
+    accepted_tasks = {str(event.task) for event in events_of(recording, TaskAccepted)}
+    for audit in successful_calls(recording, "audit", final=True):
+        visibility.lost.update(
+            write for write in writes if write.value in accepted_tasks and write.value not in audit.result
+        )
+    return visibility
+
+
+def _read_of_rows(call: Call) -> Read:
+    """Return the read of a statement or of the books. Each row starts with the number of its entry or order."""
+    return Read(call, ONLY_KEY, [row[0] for row in call.result])
 
 
 def _compare_elements(writes: list[Write], reads: list[Read]) -> Visibility:
-    """A read misses every acknowledged element that it does not return."""
+    """Fill in what each read missed: every acknowledged element that it does not return."""
     by_key = acknowledged_by_key(writes)
     for read in reads:
-        shown = hash_keys(read.values)
-        earlier = acknowledged_before(by_key[read.key], read.call)
-        read.missed = [write for write in earlier if write.value not in shown]
+        returned_values = hash_keys(read.values)
+        earlier_writes = acknowledged_before(by_key[read.key], read.call)
+        read.missed = [write for write in earlier_writes if write.value not in returned_values]
     return Visibility(writes, reads, missed_by_final_reads(reads))

@@ -8,10 +8,13 @@ Two nodes and a heartbeat cannot tell a crashed leader from an isolated one. So 
 to lead. A majority of all nodes decides whether it may: they are the arbiters, and refuse every older leader. So a task
 is never lost once a client was told of it, and it has one effect.
 
-Each design has its price. A cold standby must start, load its copy, and ask every worker for what the copy lacks. A hot
-standby that is lost stops the leader until a majority knows that this standby may not take over. Without a standby, no
-task is done while the leader is down. Messages may be lost, late or doubled, and a node comes back from a crash with
-what it synced.
+Each design has a cost. A cold standby must start, load its copy, and ask every worker for what the copy lacks. With a
+hot standby, the leader waits for it at every change. If that standby fails, the leader stalls until a majority has
+recorded that the standby may not take over. Without a standby, no task is done while the leader is down. Messages may
+be lost, late or doubled, and a node comes back from a crash with what it synced.
+
+The leader and its standbys all have the role *supervisor*. The three roles are in supervisor.py, worker.py and
+arbiter.py. messages.py shows the messages that a task passes through.
 """
 
 from chaosctl.node.pattern import Pattern, Placement, Variants
@@ -21,8 +24,9 @@ from chaosctl.patterns.leader_workers.supervisor import Supervisor
 from chaosctl.patterns.leader_workers.worker import Worker
 
 
-def place(nodes: list[str]) -> Placement:
-    """Return the first two nodes as supervisors (n1 leads first, n2 stands by), the rest as workers; all arbitrate."""
+def place_roles(nodes: list[str]) -> Placement:
+    """Make n1 (the first leader) and n2 supervisors, the other nodes workers, and all nodes arbiters."""
+    # With fewer than three nodes, none is left to be a worker, so the last node is one too.
     return {"supervisor": nodes[:2], "worker": nodes[2:] or nodes[-1:], "arbiter": nodes}
 
 
@@ -41,10 +45,10 @@ LEADER_WORKERS = Pattern(
         "recovery-point",
     ),
     options=LeaderWorkersOptions,
-    placement=place,
+    placement=place_roles,
     leader_event="became_leader",
     stepped_down_event="stepped_down",
-    settle=1.0,
+    settle=1.0,  # Seconds without requests, in which tasks can finish before clients read for the last time.
     broken=Variants("chaosctl.patterns.leader_workers.broken:BROKEN"),
     sometimes=("promoted",),
     serving_role="arbiter",

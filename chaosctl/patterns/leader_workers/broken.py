@@ -1,7 +1,7 @@
 """Broken variants: common bugs with leaders and workers; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.leader_workers.messages import Entry, Held
+from chaosctl.patterns.leader_workers.messages import Entry, HeldTask
 from chaosctl.patterns.leader_workers.supervisor import Supervisor
 from chaosctl.patterns.leader_workers.worker import Worker
 
@@ -11,7 +11,7 @@ class TableInMemory(Supervisor):
 
     violates = "no-task-lost"
 
-    def keep(self, entry: Entry) -> None:
+    def save_entry(self, entry: Entry) -> None:
         """Save nothing."""
         self.entries[entry.task] = entry
 
@@ -21,7 +21,7 @@ class TakesTwice(Supervisor):
 
     violates = "one-effect-a-task"
 
-    def is_due(self, entry: Entry, held: Held) -> bool:
+    def counts_as_result(self, entry: Entry, held: HeldTask) -> bool:
         """Return whether this run was not counted before."""
         return held.run != entry.run
 

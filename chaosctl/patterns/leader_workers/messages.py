@@ -1,17 +1,47 @@
-"""Messages and events of the pattern `leader-workers`.
+"""The messages and events of the pattern `leader-workers`.
 
-An epoch is the term of one leader. A fence is an epoch and a number. It names one assignment of a task, and is higher
-with each one.
+An *epoch* is the term of one leader. The leader's *table* has an `Entry` for every task. A task may be executed more
+than once, and each execution is a *run*, of which only one counts. Without faults, a task takes this way:
+
+    client --Submit--> arbiter --Accept--> leader --Assign--> worker --Done--> leader --Release--> worker
+
+A *supervisor* is a node that leads or stands by to take over. A majority of the *arbiters* decides which one leads. A
+hot standby gets every change of the table at once, and a cold one gets the whole table from time to time.
 """
 
 from collections.abc import Sequence
+from typing import Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message, Request
 
-Fence = tuple[int, int]
+Reason = Literal["itself", "operator", "detector", "election"]
+"""Why a supervisor tries to lead: it was the last leader, an operator ordered it, or it suspects the leader and is the
+standby ("detector") or one of several candidates ("election").
+"""
+
+ViewId = tuple[int, int]
+"""The epoch and the version of a view. A higher one is newer."""
+
+
+class Fence(NamedTuple):
+    """Names one assignment of a task. Each assignment has a higher fence than the one before.
+
+    A worker reports the fence with its result. So the leader can tell the result of the latest assignment from that of
+    a slow worker, which it has replaced.
+    """
+
+    epoch: int
+    number: int
+
+
+NO_FENCE = Fence(epoch=0, number=0)
+"""Lower than the fence of every assignment."""
+
+
+# Values inside messages.
 
 
 class View(msgspec.Struct, frozen=True):
@@ -23,7 +53,7 @@ class View(msgspec.Struct, frozen=True):
     in_sync: Sequence[str] = ()
 
     @property
-    def place(self) -> Fence:
+    def sort_key(self) -> ViewId:
         """Return what orders views."""
         return self.epoch, self.version
 
@@ -37,7 +67,7 @@ class Entry(msgspec.Struct, frozen=True):
     run: str = ""
 
     @property
-    def place(self) -> tuple[bool, Fence]:
+    def sort_key(self) -> tuple[bool, Fence]:
         """Return what orders the states of a task: an open one before a finished one, then by assignment."""
         return bool(self.run), self.fence
 
@@ -49,12 +79,15 @@ class Order(msgspec.Struct, frozen=True):
     fence: Fence
 
 
-class Held(msgspec.Struct, frozen=True):
-    """What a worker has of a task. `run` is empty while the task is not done."""
+class HeldTask(msgspec.Struct, frozen=True):
+    """A task that a worker holds. `run` names the finished run, and is empty while the task is not done."""
 
     task: int
     fence: Fence
     run: str = ""
+
+
+# Clients. Any arbiter forwards their requests to the leader.
 
 
 class Submit(Request):
@@ -89,8 +122,11 @@ class Review(Message):
     """An arbiter forwards a client's audit to the leader."""
 
 
+# Between supervisors and arbiters: who leads.
+
+
 class Ask(Message):
-    """A supervisor asks who leads."""
+    """A supervisor asks who leads. `survey` numbers its questions, so that late answers do not count."""
 
     survey: int
 
@@ -133,6 +169,9 @@ class Deposed(Message):
     """I refuse, because there is a higher epoch."""
 
     epoch: int
+
+
+# Between the leader and its standbys. A *session* lasts from a `Join` until the leader drops the standby.
 
 
 class Beat(Message):
@@ -188,6 +227,9 @@ class CheckpointOk(Message):
     """The table is on disk here."""
 
 
+# Between the leader and the workers.
+
+
 class Assign(Message):
     """The leader gives tasks to a worker."""
 
@@ -198,7 +240,7 @@ class Assign(Message):
 class Done(Message):
     """A worker has done a task. It repeats this until the leader releases the result."""
 
-    held: Held
+    held: HeldTask
 
 
 class Release(Message):
@@ -217,17 +259,17 @@ class Recalled(Message):
     """All tasks and results that this worker has."""
 
     epoch: int
-    held: list[Held]
+    held: list[HeldTask]
 
 
-# Events. The leader's term is called epoch here.
+# Events.
 
 
 class LeadsEpoch(Event, tag="became_leader"):
-    """A supervisor began to lead this epoch. `by`: why, one of the reasons at `Candidacy`."""
+    """A supervisor began to lead this epoch."""
 
     epoch: int
-    by: str
+    by: Reason
 
 
 class SteppedDown(Event):
@@ -241,7 +283,7 @@ class Promoted(Event):
     """A standby took over from another leader."""
 
     epoch: int
-    by: str
+    by: Reason
 
 
 class Serving(Event):

@@ -1,5 +1,9 @@
 """Reports as one HTML file that needs no network, and is readable in light and dark, in print and by keyboard.
 
-page.py renders one run; searches.py a sweep, an exploration or a comparison. plots.py, timeline.py and messages.py
-compute the coordinates of their SVG pictures. The markup is in templates/ (Jinja, everything escaped).
+- page.py renders one run.
+- sweep_page.py, explore_page.py and compare_page.py render the commands that make many runs. They build their pages
+  from the tables and charts in search_page.py.
+- The other modules compute the coordinates of SVG pictures.
+
+The markup is in templates/. Jinja escapes every value, because the tested programs write part of the text.
 """

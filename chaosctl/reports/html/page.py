@@ -1,4 +1,11 @@
-"""The page of one run: the verdict, operations and availability over time, the evidence, and the metrics."""
+"""The HTML page of one run: the verdict, operations and availability over time, the evidence, and the metrics.
+
+This module collects the values for templates/run.html.j2, and sets up Jinja for all pages. CSS and JavaScript are
+copied into each page, so that it is a single file.
+
+It also renders the page of findings that `chaosctl explore` writes for an application. That page has a sequence diagram
+for each bug that was found.
+"""
 
 from functools import cache
 from pathlib import Path
@@ -8,22 +15,22 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from chaosctl.errors import ExitCode
-from chaosctl.history.exploration import Exploration, read_exploration
-from chaosctl.history.folder import StoredRun
+from chaosctl.history.exploration import ApplicationExploration, read_exploration
 from chaosctl.history.phases import Phases
 from chaosctl.history.request_flow import failed_request
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, findings_text, summary
 from chaosctl.reports.drawing import drawing_of
-from chaosctl.reports.evidence import Explanation, evidence
+from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.html import plots, timeline
-from chaosctl.reports.html.messages import Lamport, lamports
+from chaosctl.reports.html.messages import MessageDiagram, message_diagrams
 from chaosctl.reports.html.sequence import sequence_diagram
-from chaosctl.reports.html.timeline import MAX_BANDS, Scale, bands
+from chaosctl.reports.html.timeline import MAX_BANDS, Scale, fault_bands
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.text import printable
 
-HERE = Path(__file__).parent
+TEMPLATES = Path(__file__).parent / "templates"
 
 MAX_PREVIEW_OPERATIONS = 8
 """A drawing of this size fits on the page. The full drawing is in a collapsed section."""
@@ -35,13 +42,17 @@ def render(run: StoredRun) -> str:
     return _run_page(run) if exploration is None else _findings_page(exploration, run.folder)
 
 
-def fill(template: str, **values: Any) -> str:
+def render_template(template: str, **values: Any) -> str:
     """Render a template. All values are escaped, unless they are `Markup`."""
     return _environment().get_template(template).render(**values)
 
 
 def tone_of(verdict: str, exit_code: int) -> str:
-    """Return the CSS class for the verdict of a search. An expected failure is neither green nor red."""
+    """Return the CSS class for the verdict of a command that makes many runs, such as `sweep`.
+
+    The exit code says whether the verdict is the one that the experiment expects. An expected failure is neither green
+    nor red.
+    """
     if exit_code == ExitCode.PASSED:
         return "expected" if verdict == "fail" else "pass"
     return "unknown" if exit_code == ExitCode.UNKNOWN else "fail"
@@ -50,12 +61,12 @@ def tone_of(verdict: str, exit_code: int) -> str:
 def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(0, max(1, phases.end_ns))
-    story = story_of(run, view="--transcript")
-    title = f"{story.word}: {story.name}"
+    story = story_of(run, report_option="--transcript")
+    title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"
     flow = failed_request(run)
-    return fill(
+    return render_template(
         "run.html.j2",
         title=title,
         baseline_text=baseline_text,
@@ -65,19 +76,19 @@ def _run_page(run: StoredRun) -> str:
         summary=summary,
         symbols=UNICODE,
         scale=scale,
-        bands=bands(phases, scale),
-        bands_left_out=max(0, len(phases.occurrences) - MAX_BANDS),
+        bands=fault_bands(phases, scale),
+        bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
         operations=plots.latency_plot(run.recording, scale),
         availability=plots.availability_rows(run.recording, scale),
-        nodes=timeline.nodes(run, phases, scale),
-        evidence=[_check_section(run, phases, check) for check in evidence(run, UNICODE)],
+        nodes=timeline.node_lanes(run, phases, scale),
+        evidence=[_check_section(run, phases, check) for check in explain_checks(run, UNICODE)],
         folder=printable(str(run.folder)),
     )
 
 
-def _findings_page(exploration: Exploration, folder: Path) -> str:
+def _findings_page(exploration: ApplicationExploration, folder: Path) -> str:
     headline = findings_text.headline(exploration, UNICODE)
-    return fill(
+    return render_template(
         "findings.html.j2",
         title=f"exploration: {headline}",
         headline=headline,
@@ -93,18 +104,16 @@ def _findings_page(exploration: Exploration, folder: Path) -> str:
 @cache
 def _environment() -> Environment:
     environment = Environment(
-        loader=FileSystemLoader(HERE / "templates"),
+        loader=FileSystemLoader(TEMPLATES),
         autoescape=True,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,
     )
     environment.filters["printable"] = printable
-    for name, path in (
-        ("page_css", "templates/page.css"),
-        ("page_js", "templates/page.js"),
-    ):
-        environment.globals[name] = Markup((HERE / path).read_text(encoding="utf-8"))  # noqa: S704 - our own files.
+    for name, file in (("page_css", "page.css"), ("page_js", "page.js")):
+        content = (TEMPLATES / file).read_text(encoding="utf-8")
+        environment.globals[name] = Markup(content)  # noqa: S704 - our own files.
     return environment
 
 
@@ -113,22 +122,23 @@ def _markup(svg: str | None) -> Markup | None:
 
 
 class _CheckSection(NamedTuple):
-    """The part of the page for a check that did not pass. `whole` is set if `drawing` omits operations."""
+    """The part of the page for a check that did not pass. `full_drawing` is set if `drawing` omits operations."""
 
     explanation: Explanation
     drawing: Markup | None
-    whole: Markup | None
-    lamports: list[Lamport]
+    full_drawing: Markup | None
+    diagrams: list[MessageDiagram]
 
 
 def _check_section(run: StoredRun, phases: Phases, check: Explanation) -> _CheckSection:
     preview = drawing_of(run.recording, check.result, MAX_PREVIEW_OPERATIONS)
-    whole = drawing_of(run.recording, check.result)
-    # The messages around one moment mostly belong to other requests. `effects` has the sequence diagram instead.
-    has_lamports = check.valid == "fail" and check.name != "effects"
+    full_drawing = drawing_of(run.recording, check.result)
+    # A message diagram shows all traffic around the moment of a failure. The check `effects` is about one request to
+    # an application, and most of that traffic belongs to other requests. The page has its sequence diagram instead.
+    shows_messages = check.valid == "fail" and check.name != "effects"
     return _CheckSection(
         explanation=check,
         drawing=_markup(preview),
-        whole=_markup(whole) if whole != preview else None,
-        lamports=lamports(run, check.result, phases, check.decisive_ns) if has_lamports else [],
+        full_drawing=_markup(full_drawing) if full_drawing != preview else None,
+        diagrams=message_diagrams(run, check.result, phases, check.decisive_ns) if shows_messages else [],
     )

@@ -1,5 +1,11 @@
 """The layout of one request as a UML sequence diagram: a lifeline per service, and a row per message.
 
+    client          api            db
+      |--- order --->|              |
+      |              |--- COMMIT -->|
+      |              | x- answer ---|   ✗ connection reset
+
+A `Hop` is one recorded message. A `Note` is a row without an arrow: a fault, or the number of steps that were left out.
 Rows show order, not duration. Coordinates are SVG units. templates/sequence.html.j2 draws the result.
 """
 
@@ -7,17 +13,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from chaosctl.history.request_flow import Hop, RequestFlow
-from chaosctl.reports.request_text import Note, mark, rows_of
+from chaosctl.reports.formatting import time_text
+from chaosctl.reports.request_text import Note, remark_on, rows_of
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.words import time_text
 from chaosctl.text import printable
 
 MAX_STEPS = 40
 MAX_LABEL_CHARS = 64
 """The tooltip has the full text."""
 
-LEFT, RIGHT = 50, 850
-"""The lifelines share this range. Times are to the left of it, and marks to the right."""
+# The lifelines share this range. Times are to the left of it, and remarks to the right.
+LEFT = 50
+RIGHT = 850
 
 CHAR_WIDTH = 7
 
@@ -36,7 +43,8 @@ class Arrow:
     """The middle of the label."""
     label: str
     time: str
-    mark: str
+    remark: str
+    """What a fault did to the message, or that it was sent again."""
     tooltip: str
 
 
@@ -67,17 +75,17 @@ def sequence_diagram(flow: RequestFlow) -> SequenceDiagram | None:
     # Each service gets an equal part of the width, with its lifeline in the middle.
     services = dict.fromkeys(service for hop in hops for service in (hop.sender, hop.receiver))
     spacing = (RIGHT - LEFT) // len(services)
-    xs = {service: LEFT + spacing * number + spacing // 2 for number, service in enumerate(services)}
-    name_chars = max(4, spacing // CHAR_WIDTH - 1)
+    x_by_service = {service: LEFT + spacing * number + spacing // 2 for number, service in enumerate(services)}
+    name_chars = max(4, spacing // CHAR_WIDTH - 1)  # One character stays free between two names.
     return SequenceDiagram(
         request_id=printable(flow.id),
-        lifelines=[Lifeline(printable(service, name_chars), x) for service, x in xs.items()],
-        rows=[_arrow(row, xs) if isinstance(row, Hop) else row for row in rows],
+        lifelines=[Lifeline(printable(service, name_chars), x) for service, x in x_by_service.items()],
+        rows=[_arrow(row, x_by_service) if isinstance(row, Hop) else row for row in rows],
     )
 
 
-def _arrow(hop: Hop, xs: Mapping[str, int]) -> Arrow:
-    from_x, to_x = xs[hop.sender], xs[hop.receiver]
+def _arrow(hop: Hop, x_by_service: Mapping[str, int]) -> Arrow:
+    from_x, to_x = x_by_service[hop.sender], x_by_service[hop.receiver]
     gap = LOST_GAP if to_x > from_x else -LOST_GAP
     label = printable(hop.label, MAX_LABEL_CHARS)
 
@@ -94,6 +102,6 @@ def _arrow(hop: Hop, xs: Mapping[str, int]) -> Arrow:
         label_x=label_x,
         label=label,
         time=time_text(hop.start_ns),
-        mark=mark(hop, UNICODE),
+        remark=remark_on(hop, UNICODE),
         tooltip=printable(f"{hop.sender} to {hop.receiver}: {hop.label}"),
     )

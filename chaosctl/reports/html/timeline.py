@@ -1,6 +1,14 @@
 """The parts of the SVG timelines: the time axis, the fault bands, and the lanes that show each node's state.
 
-All timelines have the same width and margins, so their axes line up.
+          ░░░ crash ░░░              a `Band` shades the time of a fault
+    n1    [1][  down  ]              a `Lane` per node, with a `Mark` for each span
+    n2          [2            ]      n2 led in election term 2
+          0 s      1 s      2 s      the `Scale`
+
+A lane also has a short stroke wherever its node decided something, such as the outcome of a transaction. All timelines
+have the same width and margins, so their axes line up. They share the tooltip of an operation too.
+
+This module computes the coordinates, and the templates draw them.
 """
 
 from collections import defaultdict
@@ -11,21 +19,24 @@ from itertools import islice
 from chaosctl.history.downtimes import downtimes_of
 from chaosctl.history.event_index import EventName
 from chaosctl.history.events import event_rows
-from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import terms_of
-from chaosctl.history.phases import Occurrence, Phases
+from chaosctl.history.phases import FaultPeriod, Phases
 from chaosctl.history.records import NOT_SENT, Operation
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
-from chaosctl.reports.words import number, time_text
+from chaosctl.reports.formatting import format_number, time_text
 from chaosctl.text import printable, printable_json
+from chaosctl.units import NS_PER_MS, NS_PER_S
 
-LABEL_WIDTH, WIDTH = 110, 1000
-"""In SVG units. The axis starts to the right of the labels."""
-
+# In SVG units. The axis starts to the right of the labels.
+WIDTH = 1000
+LABEL_WIDTH = 110
 CHAR_WIDTH = 7
-
 RIGHT_MARGIN = 10
 AXIS_WIDTH = WIDTH - LABEL_WIDTH - RIGHT_MARGIN
+MIN_BAND_WIDTH = 2.0  # Even an instant stays visible.
+MIN_MARK_WIDTH = 1.5
+
 MAX_TICK_STEPS = 12
 
 # These bound the size of a page.
@@ -55,11 +66,11 @@ class Scale:
         span_ns = max(1, self.end_ns - self.start_ns)
         round_steps = (size * 10**power for power in range(18) for size in (1, 2, 5))  # 1, 2, 5, 10, 20, ...
         step_ns = next(step for step in round_steps if span_ns <= MAX_TICK_STEPS * step)
-        unit, unit_ns = ("ms", 1e6) if step_ns < 10**8 else ("s", 1e9)
+        unit, unit_ns = ("ms", NS_PER_MS) if step_ns < 100 * NS_PER_MS else ("s", NS_PER_S)
 
         first_ns = (self.start_ns + step_ns - 1) // step_ns * step_ns  # Rounded up to a whole step.
         for time_ns in range(first_ns, self.end_ns + 1, step_ns):
-            yield self.x(time_ns), f"{number(time_ns / unit_ns)} {unit}"
+            yield self.x(time_ns), f"{format_number(time_ns / unit_ns)} {unit}"
 
 
 @dataclass(frozen=True)
@@ -75,7 +86,7 @@ class Band:
 
 @dataclass(frozen=True)
 class Mark:
-    """A time span in a lane; `kind` is its CSS class."""
+    """A time span in a lane. `kind` is its CSS class, `text` its tooltip, and `label` is written on it."""
 
     x: float
     width: float
@@ -110,7 +121,7 @@ class Lanes:
         return kinds
 
 
-def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
+def node_lanes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
     """Return one lane per node: its terms, its decisions, and when it was down."""
     names = run.recording.info.nodes
     decisions = _decision_xs(run, scale)
@@ -119,7 +130,8 @@ def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
         lane = Lane(printable(node))
         lane.marks += _downtime_marks(run, node, phases.end_ns, scale)
         lane.marks += _leader_marks(run, node, scale)
-        if node in decisions:  # A short vertical stroke for each, at the bottom of the lane.
+        if node in decisions:
+            # In an SVG path, "M x 19 v6" moves to (x, 19) and draws 6 units down: a stroke at the bottom of the lane.
             lane.paths["decided"] = "".join(f"M{x} 19v6" for x in sorted(decisions[node]))
         lanes.append(lane)
 
@@ -127,11 +139,9 @@ def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
     return Lanes(lanes, notes)
 
 
-def bands(phases: Phases, scale: Scale) -> list[Band]:
+def fault_bands(phases: Phases, scale: Scale) -> list[Band]:
     """Return a band for each occurrence of a fault within the scale."""
-    visible = (
-        fault for fault in phases.occurrences if fault.end_ns >= scale.start_ns and fault.start_ns <= scale.end_ns
-    )
+    visible = (fault for fault in phases.faults if fault.end_ns >= scale.start_ns and fault.start_ns <= scale.end_ns)
     return [_band(fault, scale) for fault in islice(visible, MAX_BANDS)]
 
 
@@ -143,14 +153,16 @@ def outcome_of(completed: Operation | None) -> str:
 def operation_text(invoked: Operation, completed: Operation | None) -> str:
     """Return an operation's tooltip: client, request, node, result and times."""
     argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
+    request = f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}"
     if completed is None:
-        return printable(f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}: no answer")
+        return printable(f"{request}: no answer")
     if completed.error and completed.error[0] == NOT_SENT:
         return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
+
     answer = completed.error if completed.error else completed.value
     result = "" if answer is None else f" {printable_json(answer)}"
-    took = f"{time_text(invoked.time)} to {time_text(completed.time)}"
-    return printable(f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}: {completed.type}{result}, {took}")
+    time_span = f"{time_text(invoked.time)} to {time_text(completed.time)}"
+    return printable(f"{request}: {completed.type}{result}, {time_span}")
 
 
 def _downtime_marks(run: StoredRun, node: str, run_end_ns: int, scale: Scale) -> Iterator[Mark]:
@@ -170,22 +182,26 @@ def _leader_marks(run: StoredRun, node: str, scale: Scale) -> Iterator[Mark]:
 
 
 def _decision_xs(run: StoredRun, scale: Scale) -> dict[str, set[int]]:
-    """Return the x coordinates of each node's decisions. Rounding them bounds the size of the page."""
+    """Return the x coordinates of each node's decisions.
+
+    A run can have very many decisions. Those that round to the same x become one stroke, which keeps the page small.
+    """
     xs: defaultdict[str, set[int]] = defaultdict(set)
     for event in event_rows(run.recording, map(EventName, DECISION_EVENTS)):
         xs[event.node].add(round(scale.x(event.time)))
     return xs
 
 
-def _band(fault: Occurrence, scale: Scale) -> Band:
+def _band(fault: FaultPeriod, scale: Scale) -> Band:
     left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
     where = affected_nodes(fault.row)
     name = printable(f"{name_and_kind(fault.row)} {where}")
-    return Band(name, left, round(max(2.0, right - left), 2), printable(fault.row.kind), printable(where))
+    width = round(max(MIN_BAND_WIDTH, right - left), 2)
+    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
 
 
 def _mark(scale: Scale, start_ns: int, end_ns: int, kind: str, text: str, label: str = "") -> Mark:
     left, right = scale.x(start_ns), scale.x(end_ns)
-    width = round(max(1.5, right - left), 2)
+    width = round(max(MIN_MARK_WIDTH, right - left), 2)
     label_fits = width > CHAR_WIDTH * (len(label) + 1)
-    return Mark(left, width, kind, printable(text), label if label_fits else "")
+    return Mark(x=left, width=width, kind=kind, text=printable(text), label=label if label_fits else "")

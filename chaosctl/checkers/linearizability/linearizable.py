@@ -1,0 +1,115 @@
+"""The check `linearizable`: splits a history into objects, and searches for a valid order of each one's operations.
+
+An order is valid if it explains every answer, and if an operation that ended before another began also comes first.
+An *object* is what one key holds, such as a register or a queue. A *model* says how it behaves without concurrency.
+
+Linearizability is local: a history is linearizable exactly if the history of each object is (M. Herlihy and J. Wing,
+1990, theorem 1). So each key of a store gets its own search, which is far smaller than one over all keys.
+
+The problem is NP-complete, so every search has a budget of *configurations*, the nodes of its search tree. If the
+budget runs out and no other key has a violation, the result is unknown.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import ClassVar
+
+from chaosctl.checkers.compared_answers import count_compared, why_nothing_compared
+from chaosctl.checkers.evidence import count_text, value_text
+from chaosctl.checkers.linearizability.diagnosis import explain_violation
+from chaosctl.checkers.linearizability.models import Model
+from chaosctl.checkers.linearizability.search import decide_linearizability
+from chaosctl.checkers.model_choice import infer_model, initial_models
+from chaosctl.checkers.objects import ObjectKey, Objects, objects_of
+from chaosctl.checkers.steps import steps_of
+from chaosctl.history.calls import calls_of
+from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import not_applicable, too_few_answers, too_few_operations
+from chaosctl.verdict.result import CheckResult, passed, untested
+
+BUDGETS = (1_000, 30_000, 500_000)
+"""Configurations per object in each round.
+
+Every object gets the small budget first, and only the undecided ones get the next. Otherwise one hard key could use up
+the total budget before the check reaches an obvious violation on another key.
+"""
+
+MAX_TOTAL_CONFIGURATIONS = 2_000_000
+"""The budget for all objects together: about ten seconds."""
+
+MAX_NAMED_KEYS = 6
+"""The reason of an unknown result names this many undecided keys."""
+
+
+class Linearizable:
+    """All answers fit one order of the operations that respects real time.
+
+    A register (read, write, cas), key-value store (get, put, append), several registers (txn), mutex (acquire,
+    release), queue (enqueue, dequeue), set (add, remove, read) or log (append, read); values are bare, or
+    `[key, value]`. An operation without an answer may take effect at any later time, or never.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+
+    def __init__(self, model: Model | None = None) -> None:
+        """Without a `model`, the check chooses one by the names of the operations in the history."""
+        self._model = model
+
+    def judge(self, recording: Recording) -> CheckResult:
+        calls = calls_of(recording)
+        model = self._model or infer_model(calls)
+        if model is None:
+            names = ", ".join(sorted({call.invoked.f for call in calls}))
+            return not_applicable(recording, f"chaosctl has no model for these operations: {names}.")
+        if all(call.outcome != "ok" for call in calls):
+            return too_few_answers(recording, "No operation succeeded.")
+
+        objects = objects_of(calls, model)
+        return judge_objects(
+            objects,
+            model,
+            models_by_key=initial_models(objects, model, recording.info),
+            if_nothing_compared=partial(too_few_operations, recording),
+        )
+
+
+def judge_objects(
+    objects: Objects,
+    model: Model,
+    budgets: tuple[int, ...] = BUDGETS,
+    models_by_key: dict[ObjectKey, Model] | None = None,
+    if_nothing_compared: Callable[..., CheckResult] = untested,
+) -> CheckResult:
+    """Return the first violation among the objects, or else whether all of them could be decided.
+
+    `model` is the data type of all objects. `models_by_key` has a copy of it for each, with that key's initial value.
+
+    A valid history proves nothing if no answer could have been wrong, for example if clients only wrote. The result
+    then comes from `if_nothing_compared`, which gets the reason and the number of operations.
+    """
+    models = models_by_key or dict.fromkeys(objects, model)
+    steps = {key: steps_of(calls, model) for key, calls in objects.items()}
+    operation_count = sum(map(len, steps.values()))
+    answer_count = count_compared(objects, steps, models, by_session=False)
+
+    undecided = dict(steps)
+    remaining_budget = MAX_TOTAL_CONFIGURATIONS
+    for budget in budgets:
+        for key in list(undecided):
+            result = decide_linearizability(steps[key], models[key], min(budget, remaining_budget))
+            remaining_budget = max(0, remaining_budget - result.configurations)
+            if result.is_linearizable is False:  # None means that the budget ran out.
+                return explain_violation(key, objects[key], steps[key], models[key], result)
+            if result.is_linearizable:
+                del undecided[key]
+
+    if undecided:
+        keys = ", ".join(value_text(key) for key in list(undecided)[:MAX_NAMED_KEYS])
+        return untested(
+            f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {keys}. "
+            "Use fewer clients or more keys."
+        )
+    if not answer_count:
+        return if_nothing_compared(why_nothing_compared(model), operations=operation_count)
+    why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."
+    return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))

@@ -1,0 +1,68 @@
+"""Parses the kernel's table of TCP sockets, /proc/net/tcp. See proc_net(5).
+
+A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
+
+    sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
+     0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 4711 ...
+"""
+
+import struct
+from collections.abc import Container, Iterator
+from ipaddress import IPv6Address, ip_address
+from pathlib import Path
+from typing import NamedTuple
+
+# States of a socket, from linux/tcp_states.h.
+ESTABLISHED = 1
+LISTEN = 10
+ALL_STATES = range(256)
+
+HEX_DIGITS_PER_WORD = 8
+
+
+class TcpSocket(NamedTuple):
+    """One row of the table."""
+
+    local_port: int
+    remote_host_hex: str
+    remote_port: int
+    state: int
+    inode: int
+    """A process that has the socket open has a link to "socket:[inode]" in /proc/pid/fd."""
+
+    def remote_host(self) -> str:
+        """Return the peer's IP address. The table has it as 32-bit words in the machine's byte order."""
+        packed = b""
+        for start in range(0, len(self.remote_host_hex), HEX_DIGITS_PER_WORD):
+            word = self.remote_host_hex[start : start + HEX_DIGITS_PER_WORD]
+            packed += struct.pack("=I", int(word, 16))
+
+        address = ip_address(packed)
+        if isinstance(address, IPv6Address) and address.ipv4_mapped:
+            return str(address.ipv4_mapped)
+        return str(address)
+
+
+def read_tcp_table(pid: int | None = None) -> bytes:
+    """Return the tables for IPv4 and IPv6 in the network namespace of a process, by default this one."""
+    folder = Path("/proc", str(pid or "self"), "net")
+    tables = [folder / "tcp", folder / "tcp6"]
+    return b"".join(table.read_bytes() for table in tables if table.exists())
+
+
+def parse_tcp_table(table: bytes, states: Container[int] = ALL_STATES) -> Iterator[TcpSocket]:
+    """Yield the sockets that are in one of these states."""
+    for line in table.decode().splitlines():
+        _slot, local, remote, state, _queues, _timer, _retries, _user, _timeout, inode, *_ = line.split()
+        is_heading = not inode.isdecimal()
+        if is_heading or int(state, 16) not in states:
+            continue
+        _local_host, local_port = local.split(":")
+        remote_host, remote_port = remote.split(":")
+        yield TcpSocket(
+            local_port=int(local_port, 16),
+            remote_host_hex=remote_host,
+            remote_port=int(remote_port, 16),
+            state=int(state, 16),
+            inode=int(inode),
+        )

@@ -1,0 +1,164 @@
+"""Format numbers, times, metric names and headlines in the same way for all reports.
+
+    value, unit         format_metric (tables)   format_rounded (sentences)
+    0.87866, "share"    87.86 %                  87.8 %
+    0.09909, "s"        0.09909 s                99.1 ms
+
+A share is a fraction from 0 to 1. A measured share is always rounded down, so that 99.999 % never appears as 100 %.
+"""
+
+import math
+import re
+from collections.abc import Collection
+from typing import NamedTuple
+
+from chaosctl.reports.symbols import Symbols
+from chaosctl.text import printable
+from chaosctl.units import NS_PER_S
+
+SLICE_LABELS = {"majority": "majority side", "minority": "minority side", "fail": "failed", "info": "indeterminate"}
+"""Display names of slices. A slice is the part of a metric for one side of a partition, or for one outcome.
+
+The outcome "info" is Jepsen's name for an operation whose client cannot know whether it took effect.
+"""
+
+PHASE_LABELS = {"before": "before faults", "faults": "during faults", "after": "after faults", "all": "whole run"}
+"""Display names of the phases of a run."""
+
+PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
+"""Units that follow the number. Other metrics are counts, whose name says what they count."""
+
+
+# Metrics and numbers.
+
+
+def format_metric(value: float | None, unit: str) -> str:
+    """Format a metric's value for a table: "94.25 %", "1.234 s"."""
+    if value is None:
+        return "no value"
+    if unit == "share":
+        percent = _percent_rounded_down(value, decimals=2)
+        return f"{percent:g} %"
+    digits = format_number(value)
+    return f"{digits} {unit}" if unit in PRINTED_UNITS else digits
+
+
+def format_rounded(value: float, unit: str) -> str:
+    """Format a metric's value for a sentence, with three significant digits."""
+    if unit == "share":
+        percent = _percent_rounded_down(value, decimals=1)
+        return f"{percent:.0f} %" if percent in {0, 100} else f"{percent:.1f} %"
+    if unit == "s" and 0 < value < 0.1:
+        return f"{_three_digits(value * 1000)} ms"
+    return f"{_three_digits(value)} {unit}" if unit in PRINTED_UNITS else _three_digits(value)
+
+
+def format_bounds(minimum: float | None, maximum: float | None, unit: str) -> str:
+    """Return what a threshold asks for: "at least 95 %", "at most 1 s"."""
+    bounds = []
+    if minimum is not None:
+        bounds.append(f"at least {format_bound(minimum, unit)}")
+    if maximum is not None:
+        bounds.append(f"at most {format_bound(maximum, unit)}")
+    return " and ".join(bounds)
+
+
+def format_bound(bound: float, unit: str) -> str:
+    """Format a threshold's bound. Unlike `format_metric`, this does not round a share down."""
+    if unit != "share":
+        return format_metric(bound, unit)
+    percent = float(f"{bound * 100:.10g}")  # Drops the rounding error of the multiplication.
+    return f"{percent:g} %"
+
+
+def format_number(value: float) -> str:
+    """Format a number with four significant digits. Integers are shown in full."""
+    if value == int(value) and abs(value) < 1e15:
+        return str(int(value))
+    return f"{value:.4g}"
+
+
+def with_deadline(metric: str, timeouts_s: Collection[float]) -> str:
+    """Return a metric's label: "availability in 0.5 s" for availability, and the plain name for other metrics.
+
+    An answer counts as available only within the client's timeout, so the label names it. `timeouts_s` has the timeouts
+    of all runs that share the label. If they differ, the label names none.
+    """
+    if metric != "availability" or len(timeouts_s) != 1:
+        return metric
+    (timeout_s,) = timeouts_s
+    return f"{metric} in {timeout_s:g} s"
+
+
+def _three_digits(value: float) -> str:
+    """Format a number with at least three significant digits, and never with an exponent."""
+    if value == int(value):
+        return str(int(value))
+    magnitude = math.floor(math.log10(abs(value)))
+    decimals = max(0, 2 - magnitude)
+    return f"{value:.{decimals}f}"
+
+
+def _percent_rounded_down(share: float, decimals: int) -> float:
+    # As floats, 0.29 * 100 is 28.999..., which would be rounded down to 28.9. So we first round to whole millionths,
+    # and then divide integers. One percent is 10,000 millionths.
+    millionths = round(share * 1e6)
+    steps_per_percent: int = 10**decimals
+    return (millionths * steps_per_percent // 10_000) / steps_per_percent
+
+
+# Times.
+
+
+def time_text(time_ns: int) -> str:
+    """Return a run time as seconds, to the millisecond."""
+    return f"{time_ns / NS_PER_S:z.3f} s"  # Never -0.000.
+
+
+def span_text(seconds: float) -> str:
+    """Format a duration for a sentence: "7.50 ms", "119 ms", "1.25 s"."""
+    return f"{_three_digits(seconds)} s" if seconds >= 1 else f"{_three_digits(seconds * 1000)} ms"
+
+
+def space_units(durations: str) -> str:
+    """Put a space before duration units: "10ms to 2s" becomes "10 ms to 2 s"."""
+    return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)
+
+
+# Headlines and sentences.
+
+
+class Headline(NamedTuple):
+    """The first line of the report of a search, which is a command that makes many runs.
+
+        ✗ FAIL  two-phase-commit-explore  (expected pass)
+
+    These three parts are `label`, `subject` and `expectation`. `verdict` is pass, fail, unknown, or "broken" after an
+    error. The HTML page chooses its colour from it.
+    """
+
+    verdict: str
+    label: str
+    subject: str
+    expectation: str = ""
+
+    def __str__(self) -> str:
+        """Return the line for a terminal."""
+        return f"{self.label}  {self.subject}  {self.expectation}".rstrip()
+
+
+def search_headline(verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool) -> Headline:
+    """Return the headline of a sweep or an exploration."""
+    label = "! RUN ERROR" if verdict == "broken" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
+    expectation = as_expected_note(verdict) if is_expected else f"expected {expected}"
+    return Headline(verdict, label, printable(experiment), f"({expectation})")
+
+
+def as_expected_note(verdict: str) -> str:
+    """Return the note for an expected verdict. It mentions that an expected failure exits with 0."""
+    return "as expected, exit code 0" if verdict == "fail" else "as expected"
+
+
+def join_nonempty(separator: str, *parts: str | None) -> str:
+    """Join the parts that have any text."""
+    return separator.join(part for part in parts if part)

@@ -1,0 +1,189 @@
+"""The HTML page of `chaosctl compare`, which runs several variants of an experiment with the same seeds.
+
+It is rendered from the command's JSON document, which calls each variant a column. From the top, the page has:
+
+- the availability of all variants over time, as curves on the same axes;
+- the short table, with the median of each metric over the seeds;
+- box plots of each metric in which the variants differ;
+- the detailed table, with each variant's difference from the first. It starts collapsed.
+
+`compare_text` supplies the rows of both tables, so they match those in the terminal.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from chaosctl.history.search_documents import ColumnSummary, ComparedMetric, CompareDocument, label_text
+from chaosctl.reports import compare_text
+from chaosctl.reports.compare_table import Row
+from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, join_nonempty
+from chaosctl.reports.html.plots import BOTTOM_Y
+from chaosctl.reports.html.search_page import (
+    MAX_ROWS,
+    WORST_RUN_NOTE,
+    BoxPlot,
+    Curve,
+    Header,
+    Overlay,
+    Picture,
+    RunLink,
+    Table,
+    axis_end_for,
+    axis_labels,
+    axis_position,
+    render_search_page,
+)
+from chaosctl.reports.html.timeline import Scale, fault_bands
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.text import printable
+from chaosctl.units import to_ns
+
+OVERLAY_HEIGHT = 200
+"""SVG units between an availability of 0 and of 100 %."""
+
+
+BOX_PLOT_NOTE = "Box: minimum to maximum of all seeds. Blue mark: median. The last table has the differences."
+
+
+RATING_NOTE = " Worse and better: than the first row, by more than chance."
+
+
+def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mapping[int, RunLink]) -> str:
+    """Return the page of a comparison.
+
+    `metrics` are those that the user chose with `--metric`, or empty for the default ones. `runs` has the worst run of
+    each variant, by column number.
+    """
+    header = Header(
+        headline=compare_text.headline(document, UNICODE),
+        exit_code=document["exit_code"],
+        lines=list(compare_text.column_notes(document)),
+    )
+    columns = document["columns"]
+    labels = [_variant_label(column) for column in columns]
+    heads = ["", *labels]
+
+    links: list[str | RunLink] = ["worst run"]
+    links += [runs.get(number, "-") for number in range(len(columns))]
+    short_rows = list(compare_text.short_rows(document, metrics))
+    legend = f"{compare_text.short_legend(document, short_rows)} {WORST_RUN_NOTE}"
+    overview = Table("Variants", heads, [links, *_row_texts(short_rows)], legend, kind="numbers")
+
+    detailed_rows = _row_texts(compare_text.detailed_rows(document, UNICODE, metrics))
+    details = Table("Changes and checks", heads, detailed_rows, compare_text.LEGEND, kind="numbers", is_folded=True)
+
+    return render_search_page(
+        "comparison",
+        header,
+        [
+            _availability_overlay(document, runs.get(0)),
+            overview,
+            *_differing_metrics(document, metrics, labels),
+            details,
+        ],
+        failed=[_variant_label(column) for column in columns if _has_failed(column)],
+    )
+
+
+def _variant_label(column: ColumnSummary) -> str:
+    """Return a variant's name, with a mark if it did not pass.
+
+    A system that loses data often has the best numbers. The mark keeps a reader from choosing it by its chart alone.
+    """
+    label = printable(label_text(column["label"]))
+    if _has_failed(column):
+        return f"{label} {UNICODE.verdicts['fail']}\N{NO-BREAK SPACE}failed"
+    return f"{label} (unknown)" if "unknown" in column["verdicts"] else label
+
+
+def _has_failed(column: ColumnSummary) -> bool:
+    verdicts = column["verdicts"]
+    return "fail" in verdicts or "broken" in verdicts or bool(column["died"])
+
+
+def _row_texts(rows: Iterable[Row]) -> list[tuple[str, ...]]:
+    return [(row.label, *(cell.text for cell in row.cells)) for row in rows]
+
+
+def _availability_overlay(document: CompareDocument, first_run: RunLink | None) -> Overlay:
+    """Return the variants' availability over time, over the faults of the first variant's run."""
+    columns = [column for column in document["columns"] if column["availability_over_time"]]
+    last_points = [column["availability_over_time"][-1] for column in columns]
+    end_s = max((time_s for time_s, _share in last_points), default=1)
+    scale = Scale(0, to_ns(end_s))
+
+    curves = [_curve(column, scale) for column in columns]
+    ticks = [(_availability_y(percent / 100), f"{percent} %") for percent in (0, 25, 50, 75, 100)]
+    faults = fault_bands(first_run.phases, scale) if first_run else []
+
+    note = "Each line is the mean of all seeds."
+    if first_run and faults:
+        kinds = ", ".join(dict.fromkeys(band.kind for band in faults))
+        note += f" Shaded: the faults of the first variant with {first_run.text} ({kinds})."
+    return Overlay("Availability over time", curves, scale, ticks, faults, note)
+
+
+def _curve(column: ColumnSummary, scale: Scale) -> Curve:
+    points = []
+    for time_s, share in column["availability_over_time"]:
+        x = scale.x(to_ns(time_s))
+        points.append(f"{x} {_availability_y(share)}")
+    path = "M" + "L".join(points)  # Move to the first point, and draw a line to each of the others.
+    return Curve(_variant_label(column), path, _has_failed(column))
+
+
+def _availability_y(share: float) -> float:
+    return round(BOTTOM_Y - OVERLAY_HEIGHT * share, 1)
+
+
+def _differing_metrics(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[Picture]:
+    """Yield box plots of each metric in which the variants differ. Only the first picture has a legend."""
+    selected = compare_text.select_metrics(document["metrics"], metrics)
+    differing = [metric for metric in selected if compare_text.is_worth_showing(metric) and _differs(metric)]
+    values = [value for metric in differing for value in metric["values"] if value]
+
+    legend = BOX_PLOT_NOTE
+    if any(value.get("rating") for value in values):
+        legend += RATING_NOTE
+    for number, metric in enumerate(differing[:MAX_ROWS]):
+        yield _metric_picture(metric, labels, legend if number == 0 else "")
+
+
+def _differs(metric: ComparedMetric) -> bool:
+    """Return whether at least two variants would get different box plots."""
+    boxes = {(value["min"], value["median"], value["max"]) for value in metric["values"] if value}
+    return len(boxes) > 1
+
+
+def _metric_picture(metric: ComparedMetric, labels: Sequence[str], note: str) -> Picture:
+    """Return a box plot of one metric for each variant, all on the same axis."""
+    slices = [SLICE_LABELS.get(part, part) for part in metric["slice"]]
+    phase = PHASE_LABELS.get(metric["phase"], metric["phase"])
+    title = ", ".join([metric["metric"], *slices, phase])
+
+    highest = max(value["max"] for value in metric["values"] if value is not None)
+    spreads = _variant_box_plots(metric, labels, axis_end_for(highest, metric["unit"]))
+    return Picture(printable(title), list(spreads), "spreads", note)
+
+
+def _variant_box_plots(metric: ComparedMetric, labels: Sequence[str], axis_end: float) -> Iterator[BoxPlot]:
+    """Yield a box from minimum to maximum for each variant that has the metric."""
+    unit = metric["unit"]
+    for label, value in zip(labels, metric["values"], strict=True):
+        if value is None:
+            continue
+        low = axis_position(value["min"], axis_end)
+        high = axis_position(value["max"], axis_end)
+        # Passing the value's own number of seeds omits the note "[n]", which only the tables explain.
+        cell = compare_text.detailed_cell(value, unit, seeds=value["seeds"])
+        rating = value.get("rating", "")
+        yield BoxPlot(
+            label=label,
+            low=low,
+            inner_low=low,
+            middle=axis_position(value["median"], axis_end),
+            inner_high=high,
+            high=high,
+            text=join_nonempty(", ", cell.value, rating),
+            axis=axis_labels(axis_end, unit),
+            rating=rating,
+        )

@@ -1,0 +1,66 @@
+"""What a run produces: its status while it is in progress, and its result at the end."""
+
+from pathlib import Path
+
+import msgspec
+
+from chaosctl.errors import ExitCode
+from chaosctl.history.findings import VerdictDocument
+from chaosctl.history.measurements import RunMetrics
+from chaosctl.history.recorder import Recorder
+from chaosctl.history.recording import Recording
+from chaosctl.runner.plan import Plan
+
+
+class RunResult(msgspec.Struct, frozen=True):
+    """The recording, metrics and verdict of a run."""
+
+    folder: Path | None
+    """None for a run in memory."""
+    plan: Plan
+    recording: Recording
+    metrics: RunMetrics
+    verdict: VerdictDocument
+    interrupted: bool = False
+
+    @property
+    def exit_code(self) -> ExitCode:
+        return ExitCode.INTERRUPTED if self.interrupted else ExitCode(self.verdict.exit_code)
+
+    def without_rows(self) -> "SavedRun":
+        """Drop the recording. Reports load it from the folder, so it would otherwise be in memory twice."""
+        assert self.folder is not None, "a recorded run has a folder"
+        return SavedRun(self.folder, self.exit_code, self.interrupted)
+
+
+class SavedRun(msgspec.Struct, frozen=True):
+    """Where a run was written, and how it ended."""
+
+    folder: Path
+    exit_code: ExitCode
+    interrupted: bool
+
+
+class RunStatus(msgspec.Struct):
+    """How far a run got. It is updated in place, so that it can be saved even after an error or an interrupt."""
+
+    load_end_ns: int = 0
+    """Run time at which the faults ended."""
+    end_ns: int = 0
+    """Run time at which the grace period ended, in which the workload goes on without faults."""
+    problems: dict[str, dict[str, int]] = msgspec.field(default_factory=dict)
+    """Counts by node and by kind of problem, such as `{"n2": {"died": 1}}`."""
+    stderr: dict[str, str] = msgspec.field(default_factory=dict)
+    """Output of simulated nodes. Real nodes write their own log files."""
+    complete: bool = False
+    """Whether the run went through all its phases."""
+    interrupted: bool = False
+    """Whether Ctrl-C or SIGTERM arrived."""
+
+
+def make_recording(plan: Plan, recorder: Recorder, status: RunStatus, *, is_simulated: bool) -> Recording:
+    """Return the input of checks and metrics: the recorded rows, together with the facts of the plan."""
+    info = plan.run_info(status.load_end_ns, status.end_ns, is_simulated=is_simulated)
+    recording = recorder.recording(info)
+    recording.complete = status.complete
+    return recording

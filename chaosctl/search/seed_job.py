@@ -1,0 +1,189 @@
+"""One run as a job for a worker: an experiment and a seed go in, and a small result comes out.
+
+Sweeps, baselines and comparisons are made of such jobs. There are three ways to run one:
+
+- `run_seed` simulates it in memory. It writes no files, because the seed can reproduce the run later.
+- `record_seed` does reproduce it, into a folder, when a user wants a report of that seed.
+- `ProcessRunner` runs a real system. A seed cannot reproduce such a run, so its folder is always kept.
+"""
+
+import re
+import time
+from collections import Counter
+from collections.abc import Generator, Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from sys import intern
+
+import msgspec
+
+from chaosctl.catalogue import load_workload, pattern_of
+from chaosctl.errors import RunError
+from chaosctl.history.measurements import MetricKey, RunMetrics
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import FaultRow
+from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.search.pool import JobFailure
+from chaosctl.search.swarm import draw_experiment, load_cached
+from chaosctl.units import NS_PER_S
+from chaosctl.verdict.decide import judge
+
+RUN_ERROR_VERDICT = "broken"
+"""The verdict of a seed whose run could not be carried out (`RunError`), for example because a node did not start."""
+
+
+@dataclass(frozen=True)
+class SeedJob:
+    """One seed of an experiment."""
+
+    experiment_toml: str
+    """Text is cheaper to send than the model, and a worker parses it only once."""
+    seed: int
+    swarm: bool = False
+    """Whether the seed draws its own subset and strength of the faults: see `swarm.py`."""
+    messages_wanted: bool = True
+    """Whether to record messages. A run is faster without them."""
+
+
+class SeedResult(msgspec.Struct, kw_only=True):
+    """The summary of one run, and a line of a sweep's log. `name=` gives a field's key in that log."""
+
+    seed: int
+    verdict: str
+    """One of pass, fail, unknown and RUN_ERROR_VERDICT."""
+    as_expected: bool
+    why: str
+    cause: str = ""
+    """What `why` is about, without the details of this seed. Sweeps group by it."""
+    is_suspected: bool = False
+    """Whether a check found something wrong that the run could not prove. The verdict is then unknown."""
+    violated: list[str] = []
+    """The names of the failed checks and thresholds."""
+    metrics: dict[str, float] = {}
+    """Values by metric and phase, with keys such as "availability/faults"."""
+    rare_events: dict[str, int] = msgspec.field(default_factory=dict, name="sometimes")
+    """How often each event happened that the pattern expects in at least some seeds, such as a refused ballot."""
+    effective_faults: int = msgspec.field(default=0, name="hit")
+    """The number of fault occurrences that had an effect."""
+    dropped_messages: int = msgspec.field(default=0, name="lost")
+    new_leaders: int = msgspec.field(default=0, name="leaders")
+    simulated_s: float = 0.0
+    wall_s: float = 0.0
+    folder: str = msgspec.field(default="", name="run")
+    """Empty for a simulation, which writes no files."""
+
+
+def run_seed(job: SeedJob) -> SeedResult:
+    """Simulate a job in memory. A run error gives RUN_ERROR_VERDICT."""
+    started = time.perf_counter()
+    try:
+        run = simulate_to_verdict(plan_of(job), None, messages_wanted=job.messages_wanted)
+    except RunError as error:
+        return _error_result(job, error)
+    if job.swarm and run.verdict.verdict == "unknown":
+        run = _ignore_ineffective_faults(run)
+    return _summarize_run(job, run, time.perf_counter() - started)
+
+
+@dataclass(frozen=True)
+class ProcessRunner:
+    """Runs jobs on processes and keeps them below `results`, one at a time: two clusters would disturb each other."""
+
+    results: Path
+
+    def run(
+        self, jobs: Iterable[SeedJob], _seconds: float | None = None
+    ) -> Generator[tuple[SeedJob, SeedResult | JobFailure]]:
+        """Yield each job with its result. A run is never cut short, so `jobs` must end when the time is up."""
+        for job in jobs:
+            started = time.perf_counter()
+            try:
+                run = run_slow_enough(plan_of(job), self.results)
+            except RunError as error:
+                yield job, _error_result(job, error)
+                continue
+            if run.interrupted:
+                raise KeyboardInterrupt
+            yield job, _summarize_run(job, run, time.perf_counter() - started)
+
+
+def record_seed(job: SeedJob, results: Path) -> RunResult:
+    """Simulate a job into a new folder below `results`."""
+    return simulate_to_verdict(plan_of(job), results)
+
+
+def plan_of(job: SeedJob) -> Plan:
+    """Return the plan of a job. Raises BadInput if its experiment is invalid."""
+    experiment = load_cached(job.experiment_toml)
+    if job.swarm:
+        experiment = draw_experiment(experiment, job.seed)
+    return make_plan(experiment, job.seed, pattern_of(experiment), load_workload)
+
+
+def flatten_metrics(metrics: RunMetrics) -> dict[str, float]:
+    """Return each number by its `MetricKey` as text. Missing and per-node values are omitted."""
+    values: dict[str, float] = {}
+    for metric, measured in metrics.items():
+        for value in measured.values:
+            if value.value is not None and not value.node:
+                # A slice narrows a value to one side of a partition, one operation (`f`), or one type.
+                slices = tuple(part for part in (value.side, value.f, value.type) if part)
+                key = MetricKey(metric, value.phase, slices)
+                values[intern(str(key))] = float(value.value)  # Interned, because every seed repeats these keys.
+    return values
+
+
+def _ignore_ineffective_faults(run: RunResult) -> RunResult:
+    """Decide the verdict again without the faults that had no effect, provided that at least one had.
+
+    A fault without an effect, such as a loss that met no message, normally makes the verdict unknown. The run has then
+    not tested what its author meant. But a swarm draws its faults at random, so most of its seeds have such a fault.
+    Those seeds are still valid tests of their other faults.
+    """
+    recording, plan = run.recording, run.plan
+    effective = {row.name for row in _effective_occurrences(recording)}
+    if not effective:
+        return run
+    recording = replace(recording, faults=[row for row in recording.faults if row.name in effective])
+    verdict = judge(recording, plan.experiment.expect, plan.check_names, run.metrics)
+    return msgspec.structs.replace(run, recording=recording, verdict=verdict)
+
+
+def _effective_occurrences(recording: Recording) -> list[FaultRow]:
+    """Return the last row of each occurrence of a fault that affected a node or a message."""
+    return [row for row in recording.faults if row.phase == "healed" and row.touched]
+
+
+def _error_result(job: SeedJob, error: RunError) -> SeedResult:
+    # Equal errors should get equal causes. But the message often quotes a node's stderr, whose ports and times differ
+    # with each run. So every number becomes 0.
+    cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
+    return SeedResult(seed=job.seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
+
+
+def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
+    recording, verdict = run.recording, run.verdict
+    pattern = run.plan.pattern
+    rare_events = pattern.sometimes if pattern else ()
+    event_counts = Counter(event.event for event in recording.events)
+    leader_event = recording.info.leader_event
+    return SeedResult(
+        seed=job.seed,
+        verdict=str(verdict.verdict),
+        as_expected=verdict.as_expected,
+        violated=verdict.violated,
+        why=verdict.why,
+        cause=verdict.cause,
+        is_suspected=verdict.is_suspected,
+        metrics=flatten_metrics(run.metrics),
+        rare_events={name: event_counts[name] for name in rare_events},
+        effective_faults=len(_effective_occurrences(recording)),
+        dropped_messages=sum(1 for row in recording.messages() if row.status == "dropped"),
+        new_leaders=event_counts[leader_event] if leader_event else 0,
+        simulated_s=recording.info.end_ns / NS_PER_S,
+        wall_s=wall_s,
+        folder=str(run.folder or ""),
+    )

@@ -1,0 +1,9 @@
+"""Units of time. Clocks and recordings count whole nanoseconds, while experiment files and reports use seconds."""
+
+NS_PER_MS = 1_000_000
+NS_PER_S = 1_000_000_000
+
+
+def to_ns(seconds: float) -> int:
+    """Convert seconds to whole nanoseconds."""
+    return round(seconds * NS_PER_S)

@@ -1,0 +1,113 @@
+"""Hand-written mutants of the pattern `message-transaction`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
+
+from tests.mutants.mutant import Edit, Mutant
+
+MESSAGE_TRANSACTION = (
+    # The broker looks at each message only once.
+    Mutant(
+        pattern="message-transaction",
+        name="delivers-once",
+        edits=(
+            Edit(
+                "Broker.process_message",
+                old='while (stored := self.store.get(f"message/{gid}", StoredMessage)) is not None:',
+                new='for stored in [self.store.get(f"message/{gid}", StoredMessage)]:',
+            ),
+        ),
+        check="nothing-left",
+        schedule="message-transaction/late-and-double",
+    ),
+    # The broker delivers a message whose transaction was rolled back.
+    Mutant(
+        pattern="message-transaction",
+        name="takes-rollback-for-commit",
+        edits=(Edit("Broker.on_end", old="if end.outcome != LocalOutcome.COMMIT:", new='if end.outcome == "never":'),),
+        check="atomic-commit",
+        schedule="message-transaction/late-and-double",
+    ),
+    # A consumer confirms a message before it applies it.
+    Mutant(
+        pattern="message-transaction",
+        name="acknowledges-first",
+        edits=(
+            Edit(
+                "ResourceManager.on_deliver_parcel",
+                old="payload = deliver.payload",
+                new="""
+                payload = deliver.payload
+                await self.reply(deliver, Consumed(gid=payload.gid))
+                """,
+            ),
+        ),
+        check="atomic-commit",
+        schedule="message-transaction/consumer-dies",
+    ),
+    # A producer commits without waiting for the broker to save the half message.
+    Mutant(
+        pattern="message-transaction",
+        name="half-unacknowledged",
+        edits=(
+            Edit(
+                "ResourceManager.try_to_commit",
+                old=(
+                    "await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), "
+                    "self.options.half_timeout, HalfOk)"
+                ),
+                new="await self.send(broker, Half(gid=forward.gid, payloads=payloads))",
+            ),
+        ),
+        check="atomic-commit",
+        schedule="message-transaction/late-and-double",
+    ),
+    # The broker deletes a message that it cannot deliver.
+    Mutant(
+        pattern="message-transaction",
+        name="drops-dead-letters",
+        edits=(Edit("Broker.process_message", old="await self.park(gid, stored)", new="await self.forget(gid)"),),
+        check="atomic-commit",
+        schedule="message-transaction/poison",
+    ),
+    # The broker never gives up a message.
+    Mutant(
+        pattern="message-transaction",
+        name="delivers-poison-for-ever",
+        edits=(
+            Edit("Broker.process_message", old="elif stored.tries < self.options.max_deliveries:", new="elif True:"),
+        ),
+        check="nothing-left",
+        schedule="message-transaction/poison",
+    ),
+    # A message is done as soon as one consumer has it.
+    Mutant(
+        pattern="message-transaction",
+        name="ends-after-first-consumer",
+        edits=(Edit("Broker.on_consumed", old="if stored.payloads:", new="if False:"),),
+        check="atomic-commit",
+        schedule="message-transaction/order-crash",
+    ),
+    # The broker deletes a half message instead of asking for its outcome.
+    Mutant(
+        pattern="message-transaction",
+        name="discards-after-a-check",
+        edits=(Edit("Broker.check", old="await self.send(producer, Check(gid=gid))", new="await self.forget(gid)"),),
+        check="atomic-commit",
+        schedule="message-transaction/no-check",
+    ),
+    # The broker saves a message again that was consumed while its commit was syncing.
+    Mutant(
+        pattern="message-transaction",
+        name="revives-finished-message",
+        edits=(
+            Edit(
+                "Broker.process_message", old="if stored.is_half or gid in self.committing:", new="if stored.is_half:"
+            ),
+            Edit("Broker.on_end", old='stored = self.store.get(f"message/{end.gid}", StoredMessage)', new="pass"),
+        ),
+        check="monotone-states",
+        schedule="message-transaction/slow-commit",
+    ),
+)

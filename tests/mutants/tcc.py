@@ -1,0 +1,110 @@
+"""Hand-written mutants of the pattern `tcc`: realistic bugs that its broken variants do not have.
+
+Each mutant replaces `old` lines of the pattern's source with `new` ones. test_killed.py then simulates the experiment
+`schedule`, in which `check` must fail.
+"""
+
+from tests.mutants.mutant import Edit, Mutant
+
+TCC = (
+    # A repeated Try reserves again.
+    Mutant(
+        pattern="tcc",
+        name="tries-again",
+        edits=(
+            Edit(
+                "Participant.on_try",
+                old="if fence in (None, Fence.CANCELLED):",
+                new="if fence in (None, Fence.TRIED, Fence.CANCELLED):",
+            ),
+        ),
+        check="nothing-reserved",
+        schedule="tcc/late-and-double",
+    ),
+    # A Cancel without a Try leaves no fence, so a late Try succeeds.
+    Mutant(
+        pattern="tcc",
+        name="empty-rollback-unnoted",
+        edits=(Edit("Participant.on_cancel", old="if fence != Fence.CANCELLED:", new="if fence == Fence.TRIED:"),),
+        check="nothing-in-doubt",
+        schedule="tcc/late-and-double",
+    ),
+    # A repeated Cancel releases again.
+    Mutant(
+        pattern="tcc",
+        name="cancels-again",
+        edits=(
+            Edit(
+                "Participant.on_cancel",
+                old="if fence == Fence.TRIED:",
+                new="if fence in (Fence.TRIED, Fence.CANCELLED):",
+            ),
+        ),
+        check="nothing-reserved",
+        schedule="tcc/late-and-double",
+    ),
+    # A Try checks the balance, but reserves nothing.
+    Mutant(
+        pattern="tcc",
+        name="reserves-nothing",
+        edits=(
+            Edit(
+                "Reservations.try_", old="total_reserved = reserved - min(change, 0)", new="total_reserved = reserved"
+            ),
+        ),
+        check="nothing-reserved",
+        schedule="tcc/short-of-money",
+    ),
+    # Any reservation blocks the whole account.
+    Mutant(
+        pattern="tcc",
+        name="refuses-while-reserved",
+        edits=(
+            Edit(
+                "Reservations.try_", old="if balance < total_reserved:", new="if reserved or balance < total_reserved:"
+            ),
+        ),
+        check="refusals-justified",
+        schedule="tcc/no-fault",
+    ),
+    # A restart confirms the transactions that had no decision.
+    Mutant(
+        pattern="tcc",
+        name="confirms-the-undecided",
+        edits=(
+            Edit(
+                "TransactionManager.start",
+                old="self.write_log(gid, Phase.CANCELLING, log.participants)",
+                new="self.write_log(gid, Phase.CONFIRMING, log.participants)",
+            ),
+        ),
+        check="atomic-commit",
+        schedule="tcc/crashes",
+    ),
+    # The decision is not repeated.
+    Mutant(
+        pattern="tcc",
+        name="tells-once",
+        edits=(Edit("TransactionManager.finish", old="while missing:", new="for _ in range(1):"),),
+        check="nothing-in-doubt",
+        schedule="tcc/late-and-double",
+    ),
+    # An audit leaves out the money that is reserved.
+    Mutant(
+        pattern="tcc",
+        name="audits-available-balance",
+        edits=(
+            Edit(
+                "ResourceManager.on_audit",
+                old="await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))",
+                new="""
+                balances = await accounts.read_balances(self.database)
+                free = {account: balance - frozen.get(account, 0) for account, balance in balances.items()}
+                await self.reply(audit, AuditOk(balances=free))
+                """,
+            ),
+        ),
+        check="local-conservation",
+        schedule="tcc/no-fault",
+    ),
+)

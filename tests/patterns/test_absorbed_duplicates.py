@@ -1,0 +1,53 @@
+"""All five transaction patterns count the duplicate messages that their participants ignore.
+
+A participant *absorbs* a request that it has already carried out: it answers again, and changes nothing.
+"""
+
+import pytest
+
+from tests.patterns.runs import with_faults
+
+pytestmark = pytest.mark.thorough
+
+
+def duplicate_in_first_transfer(message: str) -> str:
+    """Return an override that duplicates a type of message, but only until the second of two transfers begins."""
+    return with_faults({"kind": "duplicate", "message": message, "at": "0s", "duration": "350ms"})
+
+
+@pytest.mark.parametrize(
+    ("experiment", "message", "participants"),
+    [
+        ("two-phase-commit/explore", "prepare", 2),
+        ("two-phase-commit/explore", "commit", 2),
+        ("tcc/explore", "try", 2),
+        ("tcc/explore", "confirm", 2),
+        ("tcc/explore-refused", "cancel", 2),
+        ("saga/explore", "execute", 2),
+        ("saga/explore-refused", "execute", 2),  # One participant executes its step, and the other refuses.
+        ("saga/explore-refused", "compensate", 1),  # The participant that refused has nothing to undo.
+        ("outbox/explore", "deliver", 1),
+        ("message-transaction/explore", "deliver_parcel", 1),
+    ],
+)
+def test_each_participant_absorbs_a_duplicate_once(experiment, message, participants, simulate):
+    run = simulate(experiment, overrides=[duplicate_in_first_transfer(message)])
+    assert not run.violated, run.why
+    assert run.metric("duplicates-absorbed") == participants
+    assert len({event["node"] for event in run.events("absorbed")}) == participants
+
+
+@pytest.mark.parametrize(
+    "experiment",
+    ["two-phase-commit/no-fault", "tcc/no-fault", "saga/refusals", "outbox/refusals", "message-transaction/no-fault"],
+)
+def test_nothing_is_absorbed_without_duplicates(experiment, simulate):
+    run = simulate(experiment)
+    assert run.metric("duplicates-absorbed") == 0
+
+
+@pytest.mark.parametrize(
+    ("experiment", "message"), [("two-phase-commit/explore-refused", "rollback"), ("two-phase-commit/explore", "vote")]
+)
+def test_repeated_rollback_or_vote_is_not_counted(experiment, message, simulate):
+    assert simulate(experiment, overrides=[duplicate_in_first_transfer(message)]).metric("duplicates-absorbed") == 0

@@ -1,0 +1,39 @@
+"""Availability, staleness and convergence of the shop, for each placement of its parts.
+
+A storefront takes orders, and a stock fills them later. The experiments base/* crash a node of a shop that runs in one
+process, split over several nodes, or replicated.
+"""
+
+import pytest
+
+pytestmark = pytest.mark.thorough
+
+
+def availability(run, f: str) -> float:
+    """Return the availability of the operation `f` during faults, from 0 to 1."""
+    return run.metric("availability", phase="faults", f=f)
+
+
+def test_single_process_shop_is_down_during_a_crash(simulate):
+    run = simulate("base/together")
+    assert all(availability(run, f) < 0.1 for f in ("browse", "order", "track"))
+    assert run.metric("convergence-time") < 0.1
+
+
+def test_split_shop_takes_orders_without_its_stock(simulate):
+    run = simulate("base/split")
+    assert availability(run, "order") == availability(run, "track") == 1
+    assert 0 < availability(run, "browse") < 0.6
+    assert 0.5 < run.metric("convergence-time") < 1.5  # Orders settle when the stock restarts.
+
+
+def test_replicated_shop_stays_available(simulate):
+    run = simulate("base/replicated")
+    assert availability(run, "browse") == availability(run, "order") == availability(run, "track") == 1
+    assert run.metric("convergence-time") < 1.5
+
+
+def test_frequent_refresh_reduces_stale_reads(simulate):
+    rare = simulate("orders/no-fault", overrides=['system.options.refresh="200ms"'])
+    often = simulate("orders/no-fault", overrides=['system.options.refresh="10ms"'])
+    assert rare.metric("stale-reads") > 2 * often.metric("stale-reads") > 0

@@ -1,0 +1,68 @@
+"""GitHub annotations point at the lines of an experiment whose expectations were not met.
+
+An annotation is a line `::LEVEL file=...,line=...,title=...::MESSAGE`. Its line number refers to EXPERIMENT. The
+expected names and numbers come from `failed_run` in samples.py.
+"""
+
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.reports import github
+from tests.reports.samples import failed_run
+
+EXPERIMENT = """name = "by-hand"
+[expect]
+verdict = "pass"
+
+[[expect.thresholds]]
+metric = "availability"
+
+[[expect.thresholds]]
+metric = "takeover-time"
+"""
+
+
+MISSES_THRESHOLD = """name = "slow"
+duration = "300ms"
+grace = "50ms"
+[system]
+pattern = "paxos"
+[workload]
+rate = 50
+[[expect.thresholds]]
+metric = "latency-p50"
+max = 0.001
+"""
+
+
+def test_annotations_point_at_unmet_lines(store):
+    annotations = list(github.run_annotations(store(*failed_run()), "a,b.toml", EXPERIMENT))
+    places = [line.partition("::")[2].partition("::")[0] for line in annotations]
+    assert places == [
+        "error file=a%2Cb.toml,line=5,title=availability (faults)",
+        "warning file=a%2Cb.toml,line=8,title=takeover-time",
+        "warning file=a%2Cb.toml,line=2,title=progress",
+        "error file=a%2Cb.toml,line=2,title=election-safety",
+    ]
+    # Percent signs are escaped: GitHub unescapes them.
+    assert "94.99 %25, threshold: at least 95 %25" in annotations[0]
+
+
+def test_expected_verdict_has_no_annotations(store):
+    builder, verdict = failed_run()
+    run = store(builder, verdict | {"as_expected": True, "exit_code": 0})
+    assert list(github.run_annotations(run, "x.toml", EXPERIMENT)) == []
+
+
+def test_a_run_in_a_workflow_leaves_annotations_and_a_summary(tmp_path, monkeypatch):
+    file = tmp_path / "slow.toml"
+    file.write_text(MISSES_THRESHOLD)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+    monkeypatch.setenv("GITHUB_WORKSPACE", str(tmp_path))
+
+    result = CliRunner().invoke(app, ["run", "--simulate", "-q", str(file), "--results", str(tmp_path / "results")])
+
+    assert result.exit_code == 1
+    assert "::error file=slow.toml,line=8,title=latency-p50::" in result.stderr
+    assert "FAIL" in (tmp_path / "summary.md").read_text()

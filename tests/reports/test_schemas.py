@@ -1,0 +1,74 @@
+"""The JSON Schemas of experiment files and of `report --json` accept what chaosctl writes, and reject the rest."""
+
+import json
+from pathlib import Path
+
+import jsonschema
+import pytest
+import tomli
+from typer.testing import CliRunner
+
+from chaosctl.catalogue import catalogue
+from chaosctl.cli.app import app
+from chaosctl.experiment import library
+from chaosctl.experiment.schema import schema
+from chaosctl.reports import document
+from tests.metrics.run_builder import RunBuilder
+from tests.reports.samples import failed_run
+
+DOCS = Path(__file__).parents[2] / "docs"
+
+
+@pytest.fixture(scope="module")
+def validator():
+    return jsonschema.Draft202012Validator(schema(catalogue()))
+
+
+def test_built_in_experiments_match_the_schema(validator):
+    built_in = {name: (library.folder() / f"{name}.toml").read_text(encoding="utf-8") for name in library.names()}
+    assert {name for name, text in built_in.items() if not validator.is_valid(tomli.loads(text))} == set()
+
+
+@pytest.mark.parametrize(
+    "invalid_keys",
+    [
+        {"duration": 5},
+        {"duration": "5 parsecs"},
+        {"colour": "red"},
+        {"system": {"pattern": "raft-ellection"}},
+        {"faults": [{"kind": "partion"}]},
+        {"faults": [{"kind": "crash", "groups": [["n1"], ["rest"]]}]},
+        {"faults": [{"kind": "crash", "when": {"message": "vote", "nth": 0}}]},
+        {"network": {"latency": {"distribution": "uniform", "mean": "2ms"}}},
+    ],
+    ids=[
+        "no unit",
+        "unknown unit",
+        "unknown key",
+        "unknown pattern",
+        "unknown fault",
+        "key of another fault",
+        "nth of 0",
+        "key of another distribution",
+    ],
+)
+def test_schema_rejects_invalid_experiments(invalid_keys, validator):
+    valid = {"name": "x", "duration": "5s", "system": {"pattern": "paxos"}}
+    assert validator.is_valid(valid)
+    assert not validator.is_valid(valid | invalid_keys)
+
+
+def test_new_prints_the_schema():
+    result = CliRunner().invoke(app, ["new", "--schema"])
+    assert json.loads(result.stdout) == schema(catalogue())
+
+
+def test_report_matches_the_published_schema(store):
+    published = json.loads((DOCS / "report.schema.json").read_text(encoding="utf-8"))
+    assert published == json.loads(json.dumps(document.schema())), "python docs/write_reference.py writes it anew"
+    validator = jsonschema.Draft202012Validator(published)
+    run_json = {"mechanism": "message", "versions": {}, "machine": {}, "experiment": "by-hand"}
+    for run in (store(*failed_run(), **run_json), store(RunBuilder(), None, **run_json)):
+        content = json.loads(json.dumps(document.as_json(run)))
+        assert list(validator.iter_errors(content)) == []
+        assert not validator.is_valid(content | {"seed": "seven"})
