@@ -770,9 +770,12 @@ class Replica(Voter):
 
     async def tell_store(self) -> None:
         """Tell the store on this node who leads: it sends commands there."""
-        if self.announced_leader != self.leader and self.node_id in self.placement["store"]:
-            self.announced_leader = self.leader
-            await self.send(self.node_id, LeaderIs(leader=self.leader or "", last=0))
+        leader = self.leader
+        if self.announced_leader != leader and self.node_id in self.placement["store"]:
+            await self.send(self.node_id, LeaderIs(leader=leader or "", last=0))
+            # Note it after the send. If this task stalled, its message may have replaced a newer one at the store, and
+            # the next heartbeat must then announce the current leader again.
+            self.announced_leader = leader
 
 
 def log_key(index: int) -> str:
