@@ -37,6 +37,7 @@ FAST_PATTERNS = {  # At their own rate.
     "raft-election",
     "single",
     "two-phase-commit",
+    "txn-store",
 }
 
 
