@@ -97,9 +97,9 @@ def run(
 
     Raises BadInput if the experiment is invalid, and another ChaosctlError if the run cannot be completed.
     """
-    settings = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
+    set_arguments = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
     with _RUN_LOCK, _restoring_interpreter(), converting_errors():
-        plan = load_plan(find_experiment(str(Path(experiment))), seed=seed, overrides=settings, simulate=simulate)
+        plan = load_plan(find_experiment(str(Path(experiment))), seed=seed, overrides=set_arguments, simulate=simulate)
         result = _run_plan(plan, Path(results) if results else None, simulate=simulate)
     if result.interrupted:
         raise KeyboardInterrupt
@@ -128,8 +128,8 @@ def check(
     The options are those of `chaosctl check`, and by default follow from the operations. Raises BadInput if they or
     the rows are invalid.
     """
-    initial_json = "" if initial is None else json.dumps(initial)
-    options = HistoryOptions(model=model, checks=checks, initial=initial_json, keyed=keyed)
+    initial_json = None if initial is None else json.dumps(initial)
+    options = HistoryOptions(data_type=model or None, checks=checks, initial_json=initial_json, keyed=keyed)
     if isinstance(history, str | PathLike):
         return _check_file(Path(history), options)
     with TemporaryDirectory(prefix="chaosctl-") as folder:  # So that rows are validated exactly as files are.
@@ -146,17 +146,17 @@ def _check_file(file: Path, options: HistoryOptions) -> HistoryResult:
     return HistoryResult(verdict, why, checked.checks, checked.notes)
 
 
-def _run_plan(plan: Plan, results: Path | None, *, simulate: bool) -> RunResult:
+def _run_plan(plan: Plan, results_folder: Path | None, *, simulate: bool) -> RunResult:
     """Run a plan in the caller's thread if possible, and otherwise in a new one."""
     if simulate:
-        run_plan = partial(run_in_simulation, plan, results)
+        run_to_end = partial(run_in_simulation, plan, results_folder)
     else:
-        run_plan = partial(run_slow_enough, plan, results or Path("results"))
+        run_to_end = partial(run_slow_enough, plan, results_folder or Path("results"))
     if not _is_in_event_loop():
         # We avoid a new thread, because Ctrl-C and the watchdog for busy loops work only in the main thread.
-        return run_plan()
+        return run_to_end()
     with ThreadPoolExecutor(max_workers=1) as thread:  # A run has its own event loop, and loops cannot be nested.
-        return thread.submit(run_plan).result()
+        return thread.submit(run_to_end).result()
 
 
 def _is_in_event_loop() -> bool:

@@ -62,17 +62,17 @@ def catalogue() -> "Catalogue":
 
     return Catalogue(
         systems=tuple(SYSTEMS),
-        system=load_system,
+        load_system=load_system,
         patterns=tuple(PATTERNS),
-        pattern=load_pattern,
+        load_pattern=load_pattern,
         faults=tuple(FAULTS),
-        fault=load_fault,
+        load_fault=load_fault,
         workloads=tuple(WORKLOADS),
         workload_options=lambda name: load_workload(name).Options,
         workload_operations=lambda name: load_workload(name).operations,
         checks=tuple(CHECKS),
-        check=load_check,
-        metrics=_MetricDimensions,
+        load_check=load_check,
+        dimensions_by_metric=_MetricDimensions,
         metric_unit=lambda name: load_metric(name).unit,
         metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
         metric_types=lambda name: getattr(load_metric(name), "types", ()),
@@ -81,7 +81,7 @@ def catalogue() -> "Catalogue":
 
 
 def pattern_of(experiment: "Experiment") -> "Pattern | None":
-    """Return the pattern of an experiment, or None if it tests a program."""
+    """Return the pattern of an experiment, or None if it tests a program. Also activates the user's code."""
     experiment.code.activate()  # The pattern may be a file of the user, which only this makes importable.
     return load_pattern(experiment.system.pattern) if experiment.system.pattern else None
 
@@ -115,8 +115,9 @@ def load_metric(name: str) -> "type[Metric]":
 def _workload_sends(workload: str, options: Mapping[str, Any], operation: str) -> bool:
     """Return whether a workload with these options ever sends this operation."""
     shares = load_workload(workload).Options(**options).shares()
-    can_be_turned_off = operation in shares
-    return not can_be_turned_off or shares[operation] > 0
+    if operation not in shares:
+        return True  # No option can turn it off.
+    return shares[operation] > 0
 
 
 class _MetricDimensions(Mapping[str, tuple[str, ...]]):

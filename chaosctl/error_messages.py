@@ -34,45 +34,24 @@ user_files: set[str] = set()
 MAX_MESSAGE_CHARS = 100
 """Longer exception messages are truncated to leave room for the file and line."""
 
-MAX_QUOTED_NAME_CHARS = 200
-
-MAX_ALLOCATION_BYTES = 2**23
-"""The largest single allocation that we expect: the stack of a thread.
-
-A failed allocation does not count towards the peak of used memory. So a peak this close to the limit may hide one.
-"""
-
 _PACKAGE_FOLDER = os.path.dirname(__file__)
-
-_EXHAUSTION_MESSAGES = {
-    errno.EMFILE: "Too many open files: {files} are allowed. Raise the limit with `ulimit -n`, or use fewer nodes.",
-    errno.ENFILE: "Too many open files on this machine. Stop other programs, or use fewer nodes.",
-    errno.ENOMEM: "Not enough memory. Stop other programs, raise the limit (`ulimit -v`), or use fewer nodes.",
-    errno.EAGAIN: "Too many processes for this user. Stop some, or raise the limit with `ulimit -u`.",
-}
-
-_FILE_ADVICE = {
-    errno.ENOSPC: "Free some disk space, or write to another disk",
-    errno.EDQUOT: "Free some disk space, or write to another disk",
-    errno.EFBIG: "Raise the limit with `ulimit -f`",
-    errno.EIO: "Check the disk",
-    errno.ENOENT: "Something removed it, or the folder that it was in",
-}
 
 
 # Exceptions that the caller did not expect.
 
 
 @contextmanager
-def converting_errors(*, folder: Path | None = None, but: tuple[type[BaseException], ...] = ()) -> Iterator[None]:
-    """Convert unexpected exceptions and exception groups to ChaosctlError, except for the types in `but`.
+def converting_errors(
+    *, folder: Path | None = None, let_through: tuple[type[BaseException], ...] = ()
+) -> Iterator[None]:
+    """Convert unexpected exceptions and exception groups to ChaosctlError, except for the types in `let_through`.
 
     The traceback of a bug is saved in `folder`, or else in the temporary directory.
     """
     try:
         yield
     except BaseException as error:
-        if isinstance(error, (ChaosctlError, KeyboardInterrupt, SystemExit, GeneratorExit, *but)):
+        if isinstance(error, (ChaosctlError, KeyboardInterrupt, SystemExit, GeneratorExit, *let_through)):
             raise
         raise explain(error, folder) from error
 
@@ -81,9 +60,9 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
     """Return the exception to raise instead of `error`, with a message that names the cause and a remedy."""
     exceptions = list(_flatten(error))
     # Ctrl-C and our own errors need no explanation, even if a task group or another exception has wrapped them.
-    for kind in (KeyboardInterrupt, ChaosctlError):
+    for error_type in (KeyboardInterrupt, ChaosctlError):
         for exception in exceptions:
-            if isinstance(exception, kind):
+            if isinstance(exception, error_type):
                 return exception
     if is_in_user_code(error):
         return RunError(blame(error))
@@ -99,9 +78,9 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
 
 
 def _bug_report_text(error: BaseException, traceback_file: Path | None) -> str:
-    please = "If your code is right, please" if user_files else "Please"
+    request = "If your code is right, please" if user_files else "Please"
     with_file = f", with {traceback_file}" if traceback_file else ""
-    return f"{blame(error)}. {please} report it{with_file}."
+    return f"{blame(error)}. {request} report it{with_file}."
 
 
 def blame(error: BaseException) -> str:
@@ -168,7 +147,7 @@ def cannot_import(file: str, error: BaseException) -> BadInput:
 def cannot_write(path: object, error: OSError) -> RunError:
     """Return the error to raise for a failed write to `path`."""
     error.filename = str(path)
-    return RunError(_describe_machine_problem(error, "written"))
+    return RunError(_describe_machine_problem(error, verb="written"))
 
 
 def cannot_read(path: object, error: OSError | EOFError) -> ChaosctlError:
@@ -221,12 +200,35 @@ def _save_traceback(error: BaseException, folder: Path | None) -> Path | None:
 
 # The machine.
 
+MAX_QUOTED_NAME_CHARS = 200
+
+MAX_ALLOCATION_BYTES = 2**23
+"""The largest single allocation that we expect: the stack of a thread.
+
+A failed allocation does not count towards the peak of used memory. So a peak this close to the limit may hide one.
+"""
+
+_EXHAUSTION_MESSAGES = {
+    errno.EMFILE: "Too many open files: {files} are allowed. Raise the limit with `ulimit -n`, or use fewer nodes.",
+    errno.ENFILE: "Too many open files on this machine. Stop other programs, or use fewer nodes.",
+    errno.ENOMEM: "Not enough memory. Stop other programs, raise the limit (`ulimit -v`), or use fewer nodes.",
+    errno.EAGAIN: "Too many processes for this user. Stop some, or raise the limit with `ulimit -u`.",
+}
+
+_FILE_ADVICE = {
+    errno.ENOSPC: "Free some disk space, or write to another disk",
+    errno.EDQUOT: "Free some disk space, or write to another disk",
+    errno.EFBIG: "Raise the limit with `ulimit -f`",
+    errno.EIO: "Check the disk",
+    errno.ENOENT: "Something removed it, or the folder that it was in",
+}
+
 
 def _describe_machine_problem(error: BaseException, verb: Literal["used", "written"] = "used") -> str:
     """Describe an error caused by the machine or the installation. Return "" for any other error."""
-    number = _errno_of(error)
-    if number in _EXHAUSTION_MESSAGES:
-        return _EXHAUSTION_MESSAGES[number].format(files=_soft_limit("RLIMIT_NOFILE") or "no more")
+    error_number = _errno_of(error)
+    if error_number in _EXHAUSTION_MESSAGES:
+        return _EXHAUSTION_MESSAGES[error_number].format(files=_soft_limit("RLIMIT_NOFILE") or "no more")
     if isinstance(error, ModuleNotFoundError) and not str(error.name).startswith("chaosctl"):
         return f"The Python package {error.name} is missing. Install chaosctl again, with all that it needs."
     if isinstance(error, UnicodeEncodeError):  # Python keeps invalid bytes in file names as surrogates.
@@ -236,14 +238,14 @@ def _describe_machine_problem(error: BaseException, verb: Literal["used", "writt
         return f"Something is nested too deeply to be read: {summarize(error)}."
 
     file = getattr(error, "filename", None)
-    is_about_file = number in _FILE_ADVICE or (number and file)
+    is_about_file = error_number in _FILE_ADVICE or (error_number and file)
     if not is_about_file:
         return ""
-    advice = _FILE_ADVICE.get(number, "Choose another folder")
-    if number in (errno.EACCES, errno.EPERM) and verb == "used":
+    advice = _FILE_ADVICE.get(error_number, "Choose another folder")
+    if error_number in (errno.EACCES, errno.EPERM) and verb == "used":
         # The file may be a program that we could not start, and then another folder would not help.
         advice = "Check its permissions"
-    return f"{file or 'A file'} cannot be {verb}: {os.strerror(number)}. {advice}."
+    return f"{file or 'A file'} cannot be {verb}: {os.strerror(error_number)}. {advice}."
 
 
 def _errno_of(error: BaseException) -> int:

@@ -43,15 +43,15 @@ MAX_LINE_BYTES = 1 << 20
 """`LogMask` buffers at most this much of a line."""
 
 
-def register(name: str) -> None:
+def register(variable: str) -> None:
     """Mask the value of a variable from now on, in this process and in those that it starts."""
-    names = _secret_variables()
-    if name not in names:
-        os.environ[SECRETS_VARIABLE] = " ".join([*names, name])
+    variables = _secret_variables()
+    if variable not in variables:
+        os.environ[SECRETS_VARIABLE] = " ".join([*variables, variable])
 
 
-def store(label: str, value: str) -> str:
-    """Put a secret into a variable of its own, and return the reference."""
+def store_in_environment(label: str, value: str) -> str:
+    """Put a secret into an environment variable of its own, `register` that, and return the reference."""
     stem = "CHAOSCTL_SECRET_" + re.sub(r"[^A-Z0-9]+", "_", label.upper()).strip("_")
     name = stem
     number = 1
@@ -68,14 +68,14 @@ def references(value: Any) -> list[str]:
     return [match["name"] for match in REFERENCE.finditer(json.dumps(value, default=str)) if not match["escaped"]]
 
 
-def expand(value: Any, quoted: Callable[[str], str] = str) -> Any:
-    """Return a JSON value with the secrets in place of their references. Each secret passes through `quoted`."""
+def expand(value: Any, quote_secret: Callable[[str], str] = str) -> Any:
+    """Return a JSON value with the secrets in place of their references."""
 
     def replace(match: re.Match[str]) -> str:
         reference = match[0]
         if match["escaped"]:
             return reference.removeprefix("$")
-        return quoted(os.environ.get(match["name"], reference))
+        return quote_secret(os.environ.get(match["name"], reference))
 
     return _map_texts(value, lambda text: REFERENCE.sub(replace, text))
 

@@ -100,10 +100,10 @@ class SeedItem(pytest.Item):
         from chaosctl.runner.run import run_in_simulation
         from chaosctl.runner.slow_motion import run_slow_enough
 
-        results = self.config.invocation_params.dir / RESULTS_FOLDER
+        results_folder = self.config.invocation_params.dir / RESULTS_FOLDER
         try:
             plan = load_plan(self.path, seed=self.seed, overrides=(), simulate=self.simulate)
-            result = run_in_simulation(plan, None) if self.simulate else run_slow_enough(plan, results)
+            result = run_in_simulation(plan, None) if self.simulate else run_slow_enough(plan, results_folder)
         except ChaosctlError as error:
             raise NotAsExpected(str(error)) from None
         if result.interrupted:

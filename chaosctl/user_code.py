@@ -86,7 +86,7 @@ def is_user_file(name: object) -> TypeGuard[str]:
 
 def import_user_file(name: str) -> ModuleType:
     """Import a file of the active `UserCode`. Raises BadInput if there is no such file, or if it raises an error."""
-    if not _is_active(name):
+    if not _is_in_active_code(name):
         raise BadInput(f"{name}: no such file beside the experiment.")
     try:
         return import_module(_module_name(name))
@@ -107,7 +107,7 @@ def is_defined_in(module: ModuleType, name: str) -> bool:
 
 def activate_file(name: str) -> None:
     """Make a file available by its absolute path, in a node process, which has no experiment to activate."""
-    if os.path.isabs(name) and not _is_active(name):
+    if os.path.isabs(name) and not _is_in_active_code(name):
         UserCode.read(Path(name).parent, [name]).activate()
 
 
@@ -159,8 +159,8 @@ class _SourceCollector:
     def _add_import(self, module: str, importer: Source, root: Path) -> None:
         """Add the files below `root` that `import module` would run. An installed library has none there."""
         top_level = module.partition(".")[0]
-        is_namesake = root / f"{top_level}.py" == importer.path  # A redis.py that imports redis means the library.
-        if is_namesake or top_level == "chaosctl" or top_level in sys.stdlib_module_names:
+        imports_own_name = root / f"{top_level}.py" == importer.path  # A redis.py that imports redis means the library.
+        if imports_own_name or top_level == "chaosctl" or top_level in sys.stdlib_module_names:
             return
         for name in _with_parents(module):
             stem = root.joinpath(*name.split("."))
@@ -273,7 +273,7 @@ def _active_importer() -> _Importer | None:
     return next((finder for finder in sys.meta_path if isinstance(finder, _Importer)), None)
 
 
-def _is_active(name: str) -> bool:
+def _is_in_active_code(name: str) -> bool:
     active = _active_importer()
     return active is not None and active.code.has(name)
 

@@ -24,7 +24,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.phases import Phases
 from chaosctl.history.stored_run import read_run
-from chaosctl.reports.fault_text import fault_clause
+from chaosctl.reports.fault_text import describe_fault
 from chaosctl.runner.machine import check_machine
 from chaosctl.systems.system import load_system
 
@@ -36,7 +36,7 @@ HEADER = ["experiment", "version", "setting", "fault", "what clients saw", "cont
 
 def findings() -> dict[str, Experiment]:
     """Return the built-in experiments that cite a source."""
-    found = {name: load_file(library.find_experiment(name), catalogue()) for name in library.names()}
+    found = {name: load_file(library.find_experiment(name), catalogue()) for name in library.experiment_names()}
     return {name: experiment for name, experiment in found.items() if experiment.expect.source}
 
 
@@ -87,7 +87,7 @@ def _options(experiment: Experiment) -> dict[str, Any]:
 def _faults(folder: Path) -> str:
     """Return what the faults of a run did, each kind once."""
     run = read_run(ROOT / folder)
-    clauses = [fault_clause(one.row, run.recording.info.nodes) for one in Phases.of(run.recording).faults]
+    clauses = [describe_fault(one.row, run.recording.info.nodes) for one in Phases.of(run.recording).faults]
     return "; ".join(dict.fromkeys(clauses)) or "none"
 
 

@@ -19,6 +19,7 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
@@ -100,13 +101,17 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
 
 def _wait_until_ready(driver: SystemDriver, timeout_s: float, *, needs_setup: bool) -> None:
     """Repeat the setup until it succeeds, and then poll until the service is ready. Exit after the timeout."""
-    steps = [driver.try_setup, driver.why_not_ready] if needs_setup else [driver.why_not_ready]
     deadline = time.monotonic() + timeout_s
-    for step in steps:
-        while error := step():
+
+    def repeat_until_no_error(attempt: Callable[[], str | None]) -> None:
+        while error := attempt():
             if time.monotonic() > deadline:
                 exit_adapter(f"the service was not ready after {timeout_s:g} s: {error}")
             time.sleep(POLL_S)
+
+    if needs_setup:
+        repeat_until_no_error(driver.try_setup)
+    repeat_until_no_error(driver.why_not_ready)
 
 
 # Serving the runner.

@@ -93,8 +93,8 @@ class SystemDriver:
         system_class: type[System] = load_system(kind) if kind else load(instructions.system_class)
         # `expand` puts the secrets into the options. Without a `kind`, the options are templates of HTTP requests, so
         # braces in a secret must be escaped. Otherwise they would be read as placeholders.
-        quote = str if kind else as_literal
-        options = msgspec.convert(expand(instructions.options, quote), system_class.Options)
+        escape_secret = str if kind else as_literal
+        options = msgspec.convert(expand(instructions.options, escape_secret), system_class.Options)
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
 
         self._idle_clients: list[Client] = []
@@ -104,7 +104,7 @@ class SystemDriver:
         self._lock = threading.Lock()
         self._abort = abort
         self._user_file = inspect.getfile(system_class) if is_user_file(kind) else None
-        with self._classifying_errors(system_class.__init__, may_fail=False):
+        with self._classifying_errors(system_class.__init__, always_abort=True):
             self.system = system_class(node, options, instructions.timeout)
 
     # Starting the node
@@ -112,7 +112,7 @@ class SystemDriver:
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
         commands = []
-        with self._classifying_errors(self.system.start, may_fail=False):
+        with self._classifying_errors(self.system.start, always_abort=True):
             for program, *arguments in self.system.start():
                 path = find_program(program) or program
                 commands.append([path, *map(str, arguments)])
@@ -234,21 +234,21 @@ class SystemDriver:
             raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
 
     @contextmanager
-    def _classifying_errors(self, method: Method, *, may_fail: bool = True) -> Iterator[None]:
+    def _classifying_errors(self, method: Method, *, always_abort: bool = False) -> Iterator[None]:
         """Abort on a programming error, and turn any other exception except Refused into Indeterminate.
 
-        `may_fail` is False for the calls that prepare a node's start. They have no operation that could fail and are
-        not tried again, so every exception aborts.
+        `always_abort` is for the calls that prepare a node's start. They have no operation that could fail, and are not
+        tried again.
         """
         try:
             yield
         except (Refused, Indeterminate) as error:
-            if not may_fail:
+            if always_abort:
                 self._abort(str(error))
             raise
         except Exception as error:
             text = self._describe(error, method)
-            if not may_fail or self._is_programming_error(error, method):
+            if always_abort or self._is_programming_error(error, method):
                 self._abort(text)
             raise Indeterminate(text) from error
 

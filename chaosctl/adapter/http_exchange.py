@@ -34,12 +34,11 @@ from chaosctl.text import as_sentence
 BAD_REQUEST_STATUSES = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 422})
 """Statuses that a correct request does not get: the file is wrong, or the service is."""
 
-REFUSAL_STATUSES = {"cas": (400, 404, 422), "transfer": (400, 422), "release": (400, 403, 404, 410, 422), "acquire": ()}
-"""Operations that a healthy service may refuse, such as a transfer from an empty account.
+REFUSABLE_OPERATIONS = frozenset({"cas", "transfer", "acquire", "release"})
+"""Operations that a healthy service may refuse, such as a transfer from an empty account."""
 
-Each has those BAD_REQUEST_STATUSES that services commonly use for such a refusal. For this operation, they are no sign
-of a wrong request. "acquire" has none, but is listed because `raise_for_body` uses the keys.
-"""
+REFUSAL_STATUSES = {"cas": (400, 404, 422), "transfer": (400, 422), "release": (400, 403, 404, 410, 422)}
+"""The BAD_REQUEST_STATUSES that services commonly use for such a refusal. There they are no sign of a wrong request."""
 
 APPLICATION_OPERATION = "application"
 """The `Exchange.name` of every operation whose name the user has chosen, such as "order".
@@ -124,10 +123,16 @@ class Exchange(msgspec.Struct, frozen=True):
         Two cases look alike. A value is *missing* if the service says that there is none, in the way that the request's
         `missing` describes. It is ABSENT if the body has nothing at `answer`, which is otherwise an error.
         """
-        value = ABSENT if self.has_missing_status else self._value()
-        is_missing = self.has_missing_status or (value is ABSENT and self.request.missing == "absent")
-        if is_missing:
+        value = None
+        is_missing = self.has_missing_status
+        if not is_missing:
+            self.raise_for_status()
+            self.raise_for_body()
+            if self.name in VALUE_FIELDS:
+                value = value_at(self.document, self.request.answer)
+        if value is ABSENT and self.request.missing == "absent":
             value = None
+            is_missing = True
 
         if expected is not None:
             self._check_expectation(value, expected)
@@ -186,15 +191,9 @@ class Exchange(msgspec.Struct, frozen=True):
         has_other_shape = has_paths and not isinstance(self.document, dict | list)
         if self.document is None or has_other_shape:
             raise Indeterminate(why)
-        if self.name in REFUSAL_STATUSES:
+        if self.name in REFUSABLE_OPERATIONS:
             raise Refused(why, ErrorCode.PRECONDITION_FAILED)
         raise Refused(why)
-
-    def _value(self) -> object:
-        """Return the value at `answer` of a successful response, which may be ABSENT."""
-        self.raise_for_status()
-        self.raise_for_body()
-        return value_at(self.document, self.request.answer) if self.name in VALUE_FIELDS else None
 
     def _check_expectation(self, value: object, expected: Expectation) -> None:
         """Raise RequestMismatch for an unexpected value, and suggest a better `answer` if the body has one."""
@@ -227,7 +226,7 @@ class RequestMismatch(Refused):
         self._has_hint = has_hint
 
     def explain(self, table: str, writer: str | None) -> str:
-        """Return the error behind the key that needs correcting, such as "system.service.operations.read".
+        """Return the error, prefixed with the key to correct, such as "system.service.operations.read".
 
         `table` is the service's table in the file. `writer` is the operation that wrote the expected value, if any.
         """

@@ -16,14 +16,15 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
+from chaosctl.adapter.command import Command
 from chaosctl.adapter.driver import Instructions
-from chaosctl.adapter.program import Command, Program
+from chaosctl.adapter.program import Program
 from chaosctl.adapter.servers import SERVERS
 from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.model import Experiment, RequestTable, SystemTable
 from chaosctl.linux.packets import PacketNetwork
 from chaosctl.linux.tcp_proxy import TcpProxy
-from chaosctl.masking import store
+from chaosctl.masking import store_in_environment
 from chaosctl.systems.system import ServerNode, load_system
 
 MAX_KEY_PREFIX = 10**9
@@ -60,7 +61,7 @@ def _service_instructions(
     # At most one of the two kinds is set: `system_kind` for a system under test, `server_kind` for a database or broker
     # of an application. With neither, the service is the user's program.
     system_kind = system.service.kind if system.service else None
-    password = store("server", SERVER_PASSWORD) if system_kind else ""
+    password = store_in_environment("server", SERVER_PASSWORD) if system_kind else ""
     has_leader = load_system(system_kind).has_leader() if system_kind else service.leader is not None
     server_kind = system.servers().get(service_name)
     system_class = SERVERS[server_kind] if server_kind else Program  # The adapter ignores it if there is a kind.
@@ -177,5 +178,5 @@ def _service_addresses(system: SystemTable, replica_index: int, carrier: Carrier
 
 def _request_options(request: RequestTable) -> dict[str, object]:
     """Return the fields of `RequestTemplate`. In the file, the method is the key of the path: `get = "/orders"`."""
-    ((method, path),) = request.methods().items()
+    ((method, path),) = request.path_by_method().items()
     return {"method": method.upper(), "path": path} | request.model_dump(exclude={method}, exclude_defaults=True)

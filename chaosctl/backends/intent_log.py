@@ -14,10 +14,10 @@ under which the server lists a transaction.
 from collections.abc import Container
 from typing import Literal
 
+from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.events import EventBuffer, EventReporter, HeldEvent
 from chaosctl.node.role import WriteCallback
 from chaosctl.node.store import NodeStore
-from chaosctl.node.wire import encode, value_decoder
 
 Step = Literal["prepared", "committed", "aborted"]
 
@@ -40,10 +40,10 @@ class IntentLog:
         if then is not None:
             with self._events.holding(held):
                 then()
-        if held.lines:
-            self._store.write(self._key(step, gid), encode(held.lines))
+        if held.events:
+            self._store.write(self._key(step, gid), encode(held.events))
             await self._store.sync()
-        return held.lines
+        return held.events
 
     def forget(self, step: Step, gid: str) -> None:
         """Delete the entry of a step that has ended. The deletion reaches the disk with the next sync."""
@@ -61,7 +61,7 @@ class IntentLog:
             was_taken = gid in prepared if step == "prepared" else gid not in prepared
             if was_taken:
                 decode = value_decoder(list[HeldEvent])
-                self._events.send_held(decode(self._store.memory[key]))
+                self._events.move_to_outbox(decode(self._store.memory[key]))
             self._store.write(key, None)
         await self._store.sync()
 

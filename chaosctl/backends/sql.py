@@ -24,9 +24,10 @@ from chaosctl.backends.connection import Connection, ConnectionLost, Pool, Serve
 from chaosctl.backends.dialect import Dialect, StatementRejected, load_dialect
 from chaosctl.backends.intent_log import IntentLog, Step
 from chaosctl.node.database import LocalTransaction
-from chaosctl.node.events import EVENT_PREFIX, EventBuffer, HeldEvent
+from chaosctl.node.events import EventBuffer, HeldEvent
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, RpcError
+from chaosctl.node.outbox import EVENT_PREFIX
 from chaosctl.node.points import Point
 from chaosctl.node.role import WriteCallback
 
@@ -68,7 +69,7 @@ class SqlDatabase:
         self._in_doubt = dict.fromkeys(in_doubt.value)
 
         event_rows = await self._read_event_rows()
-        self._events.send_held(sorted(event_rows.items()))
+        self._events.move_to_outbox(HeldEvent(key, line) for key, line in sorted(event_rows.items()))
         await self._intent_log.recover(self._in_doubt)
         self._sent_event_keys.extend(event_rows)
 
@@ -150,7 +151,7 @@ class SqlDatabase:
         If there are none, return without ending the transaction, so that the caller rolls it back. That removes the
         placeholder rows which the dialect has inserted to lock missing keys.
         """
-        held = list(transaction.held.lines)
+        held = list(transaction.held.events)
         if not transaction.writes and not held:
             return
 
@@ -162,7 +163,7 @@ class SqlDatabase:
         await self._send_commit(transaction, event_keys=list(event_rows))
 
         if held:
-            self._events.send_held(held)
+            self._events.move_to_outbox(held)
             await self._store.sync()
             self._sent_event_keys.extend(event_rows)
 
@@ -230,7 +231,7 @@ class SqlDatabase:
         try:
             await self.call(transaction, self.dialect.prepare, gid)
             self._in_doubt[gid] = None
-            self._events.send_held(held)
+            self._events.move_to_outbox(held)
             is_outcome_known = True
         except RpcError as error:
             is_outcome_known = isinstance(error.__cause__, StatementRejected)
@@ -270,7 +271,7 @@ class SqlDatabase:
         # our first attempt may have finished the transaction and lost only the answer. But if PREPARE was never
         # confirmed, the transaction may never have existed, and we report nothing.
         if was_finished_now or (was_repeated and not may_be_unprepared):
-            self._events.send_held(held)
+            self._events.move_to_outbox(held)
         self._intent_log.forget(step, gid)
         await self._store.sync()
 

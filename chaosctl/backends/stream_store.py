@@ -16,10 +16,10 @@ import trio
 
 from chaosctl.backends.connection import RETRY_S, Connection, ConnectionLost
 from chaosctl.backends.redis import Change, RedisStreams
+from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.events import HeldEvent
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.points import Point
-from chaosctl.node.wire import encode, value_decoder
 
 OUTBOX_TABLE = "told"
 """The table of durable events that may not have reached the runner yet."""
@@ -47,7 +47,7 @@ class StreamStore:
         """Wait for Redis, load its data, and send the events that a crash held back."""
         await self._load_until_answered()
         outbox_keys = sorted(key for key in self._entries if key.startswith(f"{OUTBOX_TABLE}/"))
-        events = [(key.removeprefix(OUTBOX_TABLE), self._cache[key]) for key in outbox_keys]
+        events = [HeldEvent(key.removeprefix(OUTBOX_TABLE), self._cache[key]) for key in outbox_keys]
         await self._send_events(events)
 
     def put(self, key: str, value: object) -> None:
@@ -103,7 +103,7 @@ class StreamStore:
 
     async def _send_events(self, events: list[HeldEvent]) -> None:
         """Send events of the outbox to the runner, and let the next sync delete them."""
-        self._incarnation.events.send_held(events)
+        self._incarnation.events.move_to_outbox(events)
         await self._incarnation.store.sync()  # The events leave once the node's own store has synced them.
         for key, _line in events:
             self._dirty[OUTBOX_TABLE + key] = None

@@ -14,11 +14,11 @@ import trio
 
 from chaosctl.backends.connection import RETRY_S, Connection, ConnectionLost
 from chaosctl.backends.redis import RedisStreams
+from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.points import Point
 from chaosctl.node.role import MessageT
-from chaosctl.node.wire import encode, value_decoder
 
 MAX_CONCURRENT_CALLS = 16
 

@@ -39,7 +39,7 @@ class AcknowledgedKept:
 
     def judge(self, recording: Recording) -> CheckResult:
         statements = _final_statements(recording)
-        acknowledged = _acknowledged_entries(recording)
+        acknowledged = _acknowledged_calls(recording)
         if not statements:
             return too_few_operations(recording, "No client received a final statement.")
         if not acknowledged:
@@ -62,7 +62,7 @@ class AcknowledgedCopied:
     needs: ClassVar[tuple[str, ...]] = ("events:accepted",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        acknowledged = _acknowledged_entries(recording)
+        acknowledged = _acknowledged_calls(recording)
         if not acknowledged:
             return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
 
@@ -153,7 +153,7 @@ class _Statement(NamedTuple):
     entries: list[_Entry]
 
     def evidence(self) -> Evidence:
-        text = f"{self.call.last.node} returned the final statement with {_entries_text(len(self.entries))}"
+        text = f"{self.call.last.node} returned the final statement with {_entry_count_text(len(self.entries))}"
         return operation_evidence(self.call.last, text)
 
 
@@ -179,7 +179,7 @@ def _final_statements(recording: Recording) -> list[_Statement]:
     ]
 
 
-def _acknowledged_entries(recording: Recording) -> list[Call]:
+def _acknowledged_calls(recording: Recording) -> list[Call]:
     return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
 
 
@@ -191,7 +191,7 @@ _SavedCounts = dict[Ballot, dict[str, int]]
 
 
 def _report_lost_entries(
-    recording: Recording, statement: _Statement, lost: list[Call], acknowledged: int
+    recording: Recording, statement: _Statement, lost: list[Call], acknowledged_count: int
 ) -> CheckResult:
     entries_are = "entry is" if len(lost) == 1 else "entries are"
     return violated(
@@ -200,7 +200,7 @@ def _report_lost_entries(
         *_discard_evidence(recording, _entry_of(lost[0])),
         statement.evidence(),
         lost=len(lost),
-        acknowledged=acknowledged,
+        acknowledged=acknowledged_count,
     )
 
 
@@ -208,8 +208,8 @@ def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
     """Name the first node that reported dropping this entry, if one did."""
     for event in events_of(recording, Discarded):
         if entry.number in event.numbers:
-            count = _entries_text(len(event.numbers))
-            return [event_evidence(event, f"adopted the account of another node and discarded {count} of its own")]
+            discarded = _entry_count_text(len(event.numbers))
+            return [event_evidence(event, f"adopted the account of another node and discarded {discarded} of its own")]
     return []
 
 
@@ -218,11 +218,11 @@ def _count_replicas(saved_counts: _SavedCounts, place: int) -> int:
 
     Saves under different ballots do not add up, because two leaders may have put different entries at that place.
     """
-    highest_count = 0
-    for entries_by_node in saved_counts.values():
-        replicas = sum(entries >= place for entries in entries_by_node.values())
-        highest_count = max(highest_count, replicas)
-    return highest_count
+    most_replicas = 0
+    for count_by_node in saved_counts.values():
+        replicas = sum(saved_count >= place for saved_count in count_by_node.values())
+        most_replicas = max(most_replicas, replicas)
+    return most_replicas
 
 
 def _required_replicas(recording: Recording) -> int:
@@ -252,13 +252,13 @@ def _find_inconsistent_statements(statements: list[_Statement], longest: _Statem
 def _find_inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
     """Find answers with a balance that the statement contradicts, or with a place that real time contradicts."""
     balances = list(accumulate((entry.change for entry in statement.entries), initial=opening))
-    answers = _acknowledged_entries(recording) + successful_calls(recording, "balance")
-    record_answers: list[Call] = []  # The answers that had a higher place than all before them.
+    answers = _acknowledged_calls(recording) + successful_calls(recording, "balance")
+    advancing_answers: list[Call] = []  # Those that had a higher place than all before them.
     for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
         yield from _find_wrong_balance(call, balances, statement)
-        yield from _find_stale_place(call, record_answers)
-        if not record_answers or _place(call) > _place(record_answers[-1]):
-            record_answers.append(call)
+        yield from _find_stale_place(call, advancing_answers)
+        if not advancing_answers or _place(call) > _place(advancing_answers[-1]):
+            advancing_answers.append(call)
 
 
 def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
@@ -275,16 +275,16 @@ def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) 
     yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
 
 
-def _find_stale_place(call: Call, record_answers: list[Call]) -> Iterator[CheckResult]:
+def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
     """Compare an answer with the highest place that any client had received before its request.
 
     Once a client has seen place 5, a later read must see at least place 5, and a later deposit must get at least 6.
-    The places in `record_answers` ascend, so the last answer before the request has the highest one.
+    The places in `advancing_answers` ascend, so the last answer before the request has the highest one.
     """
     entries_seen = _place(call)
     if call.invoked.f in ENTRY_OPERATIONS:
         entries_seen -= 1  # The place includes the call's own entry.
-    preceding = (answer for answer in reversed(record_answers) if answer.last.time < call.invoked.time)
+    preceding = (answer for answer in reversed(advancing_answers) if answer.last.time < call.invoked.time)
     earlier = next(preceding, None)
     if earlier and entries_seen < _place(earlier):
         yield violated(
@@ -317,9 +317,9 @@ def _answer_text(call: Call) -> str:
 
 
 def _entry_text(call: Call) -> str:
-    kind = "deposit" if call.invoked.f == "deposit" else "withdrawal"
-    return f"{kind} {_entry_of(call).number}"
+    noun = "deposit" if call.invoked.f == "deposit" else "withdrawal"
+    return f"{noun} {_entry_of(call).number}"
 
 
-def _entries_text(count: int) -> str:
+def _entry_count_text(count: int) -> str:
     return "1 entry" if count == 1 else f"{count} entries"

@@ -7,8 +7,7 @@ this count, and are unknown if it is zero.
     write 5, read 5           1 compared
     write 5, read null        1 compared: the read could have shown the write
 
-An *object* is one register, queue or lock, and its *model* says how it must behave. A *step* is a call in the form that
-the model understands. A *row* is a position in the history, so a lower row means earlier.
+The count adds up over all objects of a history, such as the keys of a store (see `objects` and `steps`).
 """
 
 from collections import defaultdict
@@ -30,8 +29,8 @@ def count_compared(
     values, so it is put to the test only when a process requests it while another one holds it.
     """
     if any(isinstance(model, Mutex) for model in models.values()):
-        return sum(_count_contended(calls) for calls in objects.values())
-    return sum(_count_testable(objects[key], steps[key], models[key], by_session=by_session) for key in steps)
+        return sum(_count_contended_acquires(calls) for calls in objects.values())
+    return sum(_count_compared_in_object(objects[key], steps[key], models[key], by_session=by_session) for key in steps)
 
 
 def why_nothing_compared(model: Model) -> str:
@@ -44,7 +43,7 @@ def why_nothing_compared(model: Model) -> str:
     return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
 
 
-def _count_testable(calls: list[Call], steps: Sequence[Step], model: Model, *, by_session: bool) -> int:
+def _count_compared_in_object(calls: list[Call], steps: Sequence[Step], model: Model, *, by_session: bool) -> int:
     """Count the answers of one object that could have been wrong.
 
     An answer that shows an update always counts. One that shows none, such as a read of null, counts in two cases:
@@ -55,13 +54,13 @@ def _count_testable(calls: list[Call], steps: Sequence[Step], model: Model, *, b
     """
     refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind_updates)
     first_refusal_row = min((call.last.index for call in refused), default=END_OF_TIME)
-    first_update_row: defaultdict[int, int] = defaultdict(lambda: END_OF_TIME)  # By process, or all under 0.
+    first_update_row: defaultdict[int | None, int] = defaultdict(lambda: END_OF_TIME)  # By session.
 
     count = 0
-    for number, f, value, invoked_row, answer_row in steps:
+    for number, f, value, invoked_row, answer_row in steps:  # A row is a position in the history.
         if answer_row is None:
             continue
-        session = calls[number].invoked.process if by_session else 0
+        session = calls[number].invoked.process if by_session else None  # None: all processes together.
         observed = model.observation(f, value)
         follows_update = min(first_update_row[session], first_refusal_row) < invoked_row
         if observed is Observation.UPDATE or (observed is Observation.NO_UPDATE and follows_update):
@@ -71,24 +70,24 @@ def _count_testable(calls: list[Call], steps: Sequence[Step], model: Model, *, b
     return count
 
 
-def _count_contended(calls: list[Call]) -> int:
+def _count_contended_acquires(calls: list[Call]) -> int:
     """Return how many requests for a lock were under way while another process held it."""
     rows = sorted((row for call in calls for row in call.rows), key=lambda row: row.index)
     holders: set[int] = set()
-    waiting: set[int] = set()  # Processes that requested a free lock, and have no answer yet. They are not counted yet.
+    uncounted_requesters: set[int] = set()  # They requested a free lock, and have no answer yet.
     count = 0
     for row in rows:
         match row.f, row.type:
             case "acquire", "invoke" if holders - {row.process}:
                 count += 1
             case "acquire", "invoke":
-                waiting.add(row.process)
+                uncounted_requesters.add(row.process)
             case "acquire", "ok":  # Now the lock is held, so the other waiting requests count too.
                 holders.add(row.process)
-                count += len(waiting - {row.process})
-                waiting.clear()
+                count += len(uncounted_requesters - {row.process})
+                uncounted_requesters.clear()
             case "acquire", _:  # It was refused or timed out.
-                waiting.discard(row.process)
+                uncounted_requesters.discard(row.process)
             case _, "invoke":  # A release may take effect as soon as it is sent.
                 holders.discard(row.process)
     return count

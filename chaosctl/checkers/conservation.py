@@ -4,13 +4,14 @@ An *audit* is a client's read of all balances on one node. The audits of differe
 (K. M. Chandy, L. Lamport, "Distributed Snapshots", 1985): a transfer in progress may be in one audit and not yet in
 another. So the total must be right only at the end, after such transfers are subtracted.
 
-The *surplus* of a unit, money or goods, is its final total minus its opening total. For example, a0 and a1 open with
-100 each, and the final audits find 95 and 100. The surplus is -5. That passes if a transfer of 5 has only just left a0,
-is overdue if that transfer is stuck, and is a violation if there is none.
+For example, a0 and a1 are on different nodes and open with 100 each. The final audits find 95 and 100, a *surplus*
+of -5:
 
-That is the rule for *shards*, where each account is on one node. Two simpler cases need no subtraction. If every node
-is a *replica* with all accounts, each audit must have the opening total. In a history without audits, such as one of
-Jepsen's bank test, every read returns all accounts and must have that total.
+    a transfer of 5 has only just left a0    passes
+    that transfer is stuck                   overdue
+    there is no such transfer                violation
+
+Nothing needs subtracting if one answer has all accounts: the audit of a full replica, or a read in Jepsen's bank test.
 """
 
 from collections import Counter
@@ -111,11 +112,11 @@ def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, 
         why = f"Several nodes claim to hold the same account: {', '.join(shared[:MAX_EXAMPLES])}."
         return not_applicable(recording, why)
 
-    surplus: Counter[str] = Counter()
+    surplus_by_unit: Counter[str] = Counter()  # Money and goods are counted apart.
     for audit in audits:
         for account, balance in audit.balances.items():
-            surplus[unit_of(account)] += balance - opening.get(account, 0)
-    findings = (_judge_surplus(recording, audits, unit, amount) for unit, amount in surplus.items() if amount)
+            surplus_by_unit[unit_of(account)] += balance - opening.get(account, 0)
+    findings = (_judge_surplus(recording, audits, unit, amount) for unit, amount in surplus_by_unit.items() if amount)
     total = sum(sum(audit.balances.values()) for audit in audits)
     return most_severe(findings) or passed("The final balances add up to the opening total.", total=total)
 
@@ -157,8 +158,8 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
         why = f"The final audits do not add up, but {len(in_progress)} transfers were still in progress."
         return still_settling(recording, why)
 
-    changes = _audited_changes(replays, unit)
-    if surplus == sum(changes[gid] for gid in in_progress):
+    change_by_gid = _audited_change_by_gid(replays, unit)
+    if surplus == sum(change_by_gid[gid] for gid in in_progress):
         return passed("The final audits add up, including transfers in progress.", on_their_way=surplus)
 
     # A database server shows a commit before its node reports it. So an audit may include a transaction that is still
@@ -168,12 +169,12 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
             why = f"The final audits do not add up, but {audit.node} was still in doubt about {in_doubt[0].event.gid}."
             return still_settling(recording, why)
 
-    stuck = [gid for gid, change in changes.items() if change and gid in due]
-    return _report_wrong_total(recording, audits, unit, surplus, changes, stuck)
+    stuck = [gid for gid, change in change_by_gid.items() if change and gid in due]
+    return _report_wrong_total(recording, audits, unit, surplus, change_by_gid, stuck)
 
 
 def _report_wrong_total(
-    recording: Recording, audits: list[Audit], unit: str, surplus: int, changes: Counter[str], stuck: list[str]
+    recording: Recording, audits: list[Audit], unit: str, surplus: int, change_by_gid: Counter[str], stuck: list[str]
 ) -> CheckResult:
     """Report a surplus. It is only overdue if it would vanish once the `stuck` transfers complete."""
     direction = "more" if surplus > 0 else "less"
@@ -181,9 +182,9 @@ def _report_wrong_total(
     evidence = [audit_evidence(audit) for audit in audits]
     for gid in stuck[:MAX_EXAMPLES]:
         commit = transactions_of(recording)[gid].events_of_type(Committed)[0]
-        evidence.append(event_evidence(commit, f"committed {gid}, which changed the total by {changes[gid]:+}"))
+        evidence.append(event_evidence(commit, f"committed {gid}, which changed the total by {change_by_gid[gid]:+}"))
 
-    if not stuck or surplus != changes.total():  # Even if all transfers completed, the total would be wrong.
+    if not stuck or surplus != change_by_gid.total():  # Even if all transfers completed, the total would be wrong.
         return violated(why, *evidence)
 
     # A dead letter is a message whose delivery was given up. Its transfer waits for an operator, not for more time.
@@ -197,15 +198,15 @@ def _report_wrong_total(
     return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
 
 
-def _audited_changes(replays: list[Replay], unit: str) -> Counter[str]:
+def _audited_change_by_gid(replays: list[Replay], unit: str) -> Counter[str]:
     """Return how much each transfer added to the audited total.
 
     A transfer of 5 that has left one account and not reached the other added -5. Once it arrives, or a compensating
     transaction returns the money, it has added 0.
     """
-    changes: Counter[str] = Counter()
+    change_by_gid: Counter[str] = Counter()
     for replay in replays:
         for commit in replay.included or ():
             change = sum(amount for account, amount in commit.effects.items() if unit_of(account) == unit)
-            changes[transfer_id_of(commit.event.gid)] += change
-    return changes
+            change_by_gid[transfer_id_of(commit.event.gid)] += change
+    return change_by_gid

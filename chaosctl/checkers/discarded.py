@@ -7,7 +7,7 @@ A replica gives up data in two ways, and reports both:
 """
 
 from collections import defaultdict
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 import msgspec
 
@@ -34,24 +34,30 @@ class DiscardedForGood:
         return violation or passed("Nothing that a replica replaced or discarded came back.")
 
 
-def _find_revived_version(recording: Recording) -> CheckResult | None:
-    """Find a replica that stored a version of a key again after it had stored another one.
+class _StoredKey(NamedTuple):
+    """A key on one node, from one start of its process to the next.
 
-    A crash may lose the newest versions, and then an older one rightly comes back. So versions are compared only within
-    one incarnation: the life of a node's process from one start to the next.
+    A crash may lose the newest versions, and then an older one rightly comes back. So a restart begins a new history.
     """
-    # Both are by node, incarnation and key.
-    current: dict[tuple[str, int, str], bytes] = {}
-    replaced: defaultdict[tuple[str, int, str], set[bytes]] = defaultdict(set)
+
+    node: str
+    incarnation: int
+    key: str
+
+
+def _find_revived_version(recording: Recording) -> CheckResult | None:
+    """Find a replica that stored a version of a key again after it had stored another one."""
+    current: dict[_StoredKey, bytes] = {}
+    replaced: defaultdict[_StoredKey, set[bytes]] = defaultdict(set)
     for event in events_of(recording, Stored):
-        copy = (event.node, incarnation_of(event), str(event.key))
+        stored_key = _StoredKey(event.node, incarnation_of(event), str(event.key))
         version = json_key(event.version)
-        if version in replaced[copy]:
+        if version in replaced[stored_key]:
             why = f"{event.node} returned to a version of key {event.key} that it had replaced."
             return violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
-        if copy in current and current[copy] != version:
-            replaced[copy].add(current[copy])
-        current[copy] = version
+        if stored_key in current and current[stored_key] != version:
+            replaced[stored_key].add(current[stored_key])
+        current[stored_key] = version
     return None
 
 
@@ -60,12 +66,12 @@ def _find_revived_write(recording: Recording) -> CheckResult | None:
     for event in events_of(recording, Discarded):
         if not event.values:
             continue
-        discarded = {_key_value(key, value) for key, value in event.values}
+        discarded = {_hashable_write(key, value) for key, value in event.values}
         # If the same write was also sent to another node, that node may rightly have applied it.
         discarded -= _writes_sent_to_others(recording, event.node)
 
         for read in calls_of(recording, "read"):  # A successful read has the result [key, value].
-            if read.invoked.time > event.time and read.result and _key_value(*read.result) in discarded:
+            if read.invoked.time > event.time and read.result and _hashable_write(*read.result) in discarded:
                 return violated(
                     f"{event.node} had discarded a write, but {read_summary(read)}.",
                     event_evidence(event, "discarded it"),
@@ -80,10 +86,9 @@ def _writes_sent_to_others(recording: Recording, node: str) -> set[KeyValue]:
     for row in recording.messages():
         if row.type == "write" and row.dest != node:
             body = msgspec.json.decode(row.body)
-            writes.add(_key_value(body["key"], body["value"]))
+            writes.add(_hashable_write(body["key"], body["value"]))
     return writes
 
 
-def _key_value(key: object, value: object) -> KeyValue:
-    """Return a write in a form that fits in a set, also if its value is a list or an object."""
+def _hashable_write(key: object, value: object) -> KeyValue:
     return str(key), json_key(value)

@@ -49,11 +49,11 @@ class Kafka:
     needs: ClassVar[tuple[str, ...]] = ("ok:send", "ok:poll", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        logs = _Logs(calls_of(recording))
-        counts = {"messages": len(logs.acknowledged_sends), "polls": len(logs.polls)}
-        if violation := next(logs.violations(), None):
+        history = _LogHistory(calls_of(recording))
+        counts = {"messages": len(history.acknowledged_sends), "polls": len(history.polls)}
+        if violation := next(history.violations(), None):
             return violated(violation.why, *violation.evidence, **counts)
-        why = logs.why_incomplete(recording)
+        why = history.why_final_polls_incomplete(recording)
         if why is not None:
             return still_settling(recording, why, **counts)
         return passed("Every message kept its offset, and every node returned it.", **counts)
@@ -68,7 +68,7 @@ class _Message(NamedTuple):
     call: Call
 
 
-class _Logs:
+class _LogHistory:
     """The calls of a history by type, with one method for each kind of violation."""
 
     def __init__(self, calls: list[Call]) -> None:
@@ -80,14 +80,11 @@ class _Logs:
         self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
 
         # A history from another tool may not mark its final reads. See `_final_by_node`.
-        self.has_final_reads = any(call.invoked.final for call in calls)
+        self.marks_final_reads = any(call.invoked.final for call in calls)
         self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
 
         self.messages = [message for call in (*self.acknowledged_sends, *self.polls) for message in _messages_of(call)]
-        self.first_seen: dict[LogKey, dict[int, Call]] = defaultdict(dict)
-        """By key and offset, the first call that showed a message there."""
-        for message in sorted(self.messages, key=lambda message: message.call.last.index):
-            self.first_seen[message.key].setdefault(message.offset, message.call)
+        self.first_sightings = _first_sightings(self.messages)
 
     def violations(self) -> Iterator[CheckResult]:
         yield from self._find_invented_messages()
@@ -98,8 +95,8 @@ class _Logs:
         yield from self._find_invented_commits()
         yield from self._find_forgotten_commits()
 
-    def why_incomplete(self, recording: Recording) -> str | None:
-        """Return why the final polls are incomplete, or None if every node returned every message.
+    def why_final_polls_incomplete(self, recording: Recording) -> str | None:
+        """Return the reason, or None if every node returned every message.
 
         A node that has not returned a message has not always lost it: the run may have ended before the client had
         polled that far. `_find_lost_messages` reports the cases that are certain.
@@ -152,10 +149,10 @@ class _Logs:
 
     def _find_skipped_messages(self) -> Iterator[CheckResult]:
         """Find polls that are out of order, or leave out a message before the last that they return."""
-        known_offsets = {key: sorted(offsets) for key, offsets in self.first_seen.items()}
+        known_offsets = {key: sorted(offsets) for key, offsets in self.first_sightings.items()}
         for poll in self.polls:
-            for key, log in poll.result.items():
-                if log:
+            for key, entries in poll.result.items():
+                if entries:
                     yield from self._find_gaps_in_poll(poll, key, known_offsets[key])
 
     def _find_gaps_in_poll(self, poll: Call, key: LogKey, known_offsets: list[int]) -> Iterator[CheckResult]:
@@ -168,16 +165,16 @@ class _Logs:
             return
 
         # A poll may stop early, so it must have only the known offsets between its start and its own last message.
-        first_index = bisect_left(known_offsets, start)
-        last_index = bisect_left(known_offsets, offsets[-1])
-        expected = known_offsets[first_index:last_index]
+        low = bisect_left(known_offsets, start)
+        high = bisect_left(known_offsets, offsets[-1])
+        expected = known_offsets[low:high]
         for offset in sorted(set(expected) - set(offsets)):
             why = f"A poll from offset {start} skipped offset {offset} of log {key}."
-            yield _violation(why, self.first_seen[key][offset], poll)
+            yield _violation(why, self.first_sightings[key][offset], poll)
 
     def _find_reordered_messages(self) -> Iterator[CheckResult]:
         """Find a message with a lower offset than one that was acknowledged before it was sent."""
-        for key in self.first_seen:
+        for key in self.first_sightings:
             sends = [_sent_message(call) for call in self.acknowledged_sends if call.invoked.value[0] == key]
             by_answer = deque(sorted(sends, key=lambda sent: sent.call.last.index))
             highest: _Message | None = None  # Among the sends that were acknowledged before the current one began.
@@ -219,9 +216,9 @@ class _Logs:
         for node, listings in self._final_by_node(self.listings).items():
             listing = listings[-1]
             for key in listing.invoked.value:
-                yield from self._find_forgotten_commit(node, listing, key)
+                yield from self._compare_listing_with_commits(node, listing, key)
 
-    def _find_forgotten_commit(self, node: str, listing: Call, key: LogKey) -> Iterator[CheckResult]:
+    def _compare_listing_with_commits(self, node: str, listing: Call, key: LogKey) -> Iterator[CheckResult]:
         """Compare one key of a listing with the commits of that key.
 
         If offset 7 was acknowledged, the listing must show at least 7. The exception is a commit of a lower offset that
@@ -250,9 +247,18 @@ class _Logs:
         """Group final reads by node. If the history marks none, they are the reads after the last send or commit."""
         by_node: dict[str, list[Call]] = defaultdict(list)
         for call in calls:
-            if call.invoked.final or (not self.has_final_reads and call.invoked.index > self.last_update_index):
+            is_final = call.invoked.final if self.marks_final_reads else call.invoked.index > self.last_update_index
+            if is_final:
                 by_node[call.last.node or "The log"].append(call)
         return by_node
+
+
+def _first_sightings(messages: list[_Message]) -> dict[LogKey, dict[int, Call]]:
+    """Return, by key and offset, the first call that showed a message there."""
+    sightings: dict[LogKey, dict[int, Call]] = defaultdict(dict)
+    for message in sorted(messages, key=lambda message: message.call.last.index):
+        sightings[message.key].setdefault(message.offset, message.call)
+    return sightings
 
 
 def _messages_of(call: Call) -> list[_Message]:
@@ -260,8 +266,8 @@ def _messages_of(call: Call) -> list[_Message]:
     if call.invoked.f == "send":
         return [_sent_message(call)]
     messages = []
-    for key, log in call.result.items():
-        messages += [_Message(key, offset, value, call) for offset, value in log]
+    for key, entries in call.result.items():
+        messages += [_Message(key, offset, value, call) for offset, value in entries]
     return messages
 
 

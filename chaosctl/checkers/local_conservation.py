@@ -8,9 +8,8 @@ after its answer. A commit in between is *concurrent*, and the audit may include
      95, 105    allowed
      95, 100    violation: half of a transaction
 
-The check first *places* each audit: it sorts the node's commits into those before the audit and the concurrent ones.
-It subtracts the opening balances and the earlier commits from the audit. Some of the concurrent commits must then add
-up to exactly the difference that remains.
+So the check subtracts the opening balances and the earlier commits from the audit. In the last row, a0 -5 remains. Some
+of the concurrent commits must add up to exactly this remainder.
 """
 
 from bisect import bisect_right
@@ -52,10 +51,10 @@ class LocalConservation:
             return not_applicable(recording, "The options do not contain the opening balances.")
 
         compared_count = 0
-        for audit in _place_all_audits(recording):
+        for audit in _all_audits_with_commits(recording):
             if len(audit.concurrent) <= MAX_CONCURRENT_COMMITS:
                 compared_count += 1
-                if not audit.is_explained():
+                if not audit.fits_commits():
                     return audit.violation()
 
         if not compared_count:
@@ -64,85 +63,85 @@ class LocalConservation:
         return passed("Every audit fits the transactions that its node had committed.", audits=compared_count)
 
 
-_Changes = frozenset[tuple[str, int]]
-"""(account, change) pairs, without changes of zero. `Effects` holds the same as a dict, which a set cannot contain."""
+_FrozenEffects = frozenset[tuple[str, int]]
+"""`Effects` as (account, change) pairs without zeros, so that equal sums are equal members of a set."""
 
 
 @dataclass(frozen=True)
-class _PlacedAudit:
-    """An audit, with its place among the commits of its node."""
+class _AuditWithCommits:
+    """An audit, with the commits of its node before and during it."""
 
     call: Call
-    earlier: list[Commit]
+    preceding: list[Commit]
     """The last few commits before the audit, for the evidence."""
     concurrent: list[Commit]
     """The commits that the audit may or may not include."""
-    difference: _Changes
+    remainder: _FrozenEffects
     """The audited balances minus the balances after all commits before the audit."""
 
-    def is_explained(self) -> bool:
-        """Return whether some subset of the concurrent commits adds up to the difference."""
-        sums: set[_Changes] = {frozenset()}  # The sum of each subset of the commits so far, first of the empty one.
+    def fits_commits(self) -> bool:
+        """Return whether some subset of the concurrent commits adds up to the remainder."""
+        sums: set[_FrozenEffects] = {frozenset()}  # One for each subset of the commits so far.
         for commit in self.concurrent:
             sums |= {_sum_effects(dict(subtotal), commit.effects) for subtotal in sums}
-        return self.difference in sums
+        return self.remainder in sums
 
     def violation(self) -> CheckResult:
         node = self.call.last.node
-        changes = changes_text(sorted(self.difference))
-        accounts = {account for account, _ in self.difference}
+        remainder_text = changes_text(sorted(self.remainder))
+        accounts = {account for account, _ in self.remainder}
         commit_evidence = [
             event_evidence(commit.event, f"committed {commit.event.gid}: {changes_text(commit.effects.items())}")
-            for commit in self.earlier + self.concurrent
+            for commit in self.preceding + self.concurrent
             if accounts & commit.effects.keys()
         ]
-        why = f"An audit of {node} found {changes}, but the commits of {node} do not explain this."
+        why = f"An audit of {node} found {remainder_text}, but the commits of {node} do not explain this."
         return violated(
-            why, operation_evidence(self.call.last, f"an audit of {node} found {changes}"), *commit_evidence
+            why, operation_evidence(self.call.last, f"an audit of {node} found {remainder_text}"), *commit_evidence
         )
 
 
-def _place_all_audits(recording: Recording) -> Iterator[_PlacedAudit]:
-    """Place each successful audit of a node whose commits are all known."""
+def _all_audits_with_commits(recording: Recording) -> Iterator[_AuditWithCommits]:
+    """Yield each successful audit of a node whose commits are all known."""
     audits_by_node: defaultdict[str, list[Call]] = defaultdict(list)
     for call in calls_of(recording, "audit"):
         if call.result is not None:
             audits_by_node[call.last.node].append(call)
     for node, audits in audits_by_node.items():
         if can_replay(recording, node):
-            yield from _place_audits(recording, node, audits)
+            yield from _node_audits_with_commits(recording, node, audits)
 
 
-def _place_audits(recording: Recording, node: str, audits: list[Call]) -> Iterator[_PlacedAudit]:
-    """Place a node's audits, given in order of invocation, among its commits.
+def _node_audits_with_commits(recording: Recording, node: str, audits: list[Call]) -> Iterator[_AuditWithCommits]:
+    """Yield a node's audits, which must be in order of invocation.
 
     If the accounts are in a database server, clients can see a commit before the node reports it. So a commit that was
     reported after the audit's answer may still be in the audit, and counts as concurrent. So does a transaction that
     the node prepared without ever reporting its outcome.
     """
     opening = opening_balances(recording)
-    on_server = uses_database_server(recording)
+    has_database_server = uses_database_server(recording)
     commits = sorted(commits_by_node(recording).get(node, []), key=lambda commit: commit.event.time)
     unreported = unreported_commits(recording, node)
 
-    changes: Counter[str] = Counter()  # The sum of the commits before the current audit.
-    applied_count = 0
+    earlier_effects: Counter[str] = Counter()
+    earlier_count = 0
     for audit in audits:
-        while applied_count < len(commits) and commits[applied_count].event.time < audit.invoked.time:
-            changes.update(commits[applied_count].effects)
-            applied_count += 1
+        while earlier_count < len(commits) and commits[earlier_count].event.time < audit.invoked.time:
+            earlier_effects.update(commits[earlier_count].effects)
+            earlier_count += 1
 
         first_later = bisect_right(commits, audit.last.time, key=lambda commit: commit.event.time)
-        concurrent = commits[applied_count:] if on_server else commits[applied_count:first_later]
-        earlier = commits[max(0, applied_count - MAX_EXAMPLES) : applied_count]
+        concurrent = commits[earlier_count:] if has_database_server else commits[earlier_count:first_later]
+        preceding = commits[max(0, earlier_count - MAX_EXAMPLES) : earlier_count]
 
-        accounts = (*audit.result, *changes)
-        expected = {account: opening.get(account, 0) + changes[account] for account in accounts}
-        difference = _sum_effects(audit.result, {account: -balance for account, balance in expected.items()})
-        yield _PlacedAudit(audit, earlier=earlier, concurrent=concurrent + unreported, difference=difference)
+        accounts = (*audit.result, *earlier_effects)
+        expected = {account: opening.get(account, 0) + earlier_effects[account] for account in accounts}
+        remainder = _sum_effects(audit.result, {account: -balance for account, balance in expected.items()})
+        yield _AuditWithCommits(audit, preceding=preceding, concurrent=concurrent + unreported, remainder=remainder)
 
 
-def _sum_effects(left: Effects, right: Effects) -> _Changes:
+def _sum_effects(left: Effects, right: Effects) -> _FrozenEffects:
     """Add two sets of changes, account by account."""
     sums = {account: left.get(account, 0) + right.get(account, 0) for account in left.keys() | right.keys()}
     return frozenset((account, change) for account, change in sums.items() if change)

@@ -3,9 +3,6 @@
 `total-queue` follows jepsen.checker/total-queue. Jepsen calls every message lost that has not arrived by the end. Here
 it is lost only if a dequeue found the queue empty after the message was acknowledged.
 
-A dequeue is *indeterminate* if its client never learned the outcome. It may have taken a message that no client saw.
-A *drain* dequeues until the queue is empty, and returns all messages that it took.
-
 For example, after "a" and then "b" were enqueued and acknowledged, one client dequeues:
 
     a           b is *missing*: it may still be in the queue, so the result is unknown
@@ -26,7 +23,7 @@ from msgspec.structs import replace
 
 from chaosctl.checkers.evidence import operation_evidence, value_text
 from chaosctl.checkers.linearizability.models import Model, Queue
-from chaosctl.checkers.objects import has_keys, objects_of
+from chaosctl.checkers.objects import ObjectKey, has_keys, objects_of
 from chaosctl.checkers.sentences import caller_name
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of, successful_calls
@@ -49,26 +46,25 @@ class TotalQueue:
 
     rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:enqueue", "complete")
-    is_strict: ClassVar[bool] = False
-    """Whether duplicated and overtaken messages fail the check."""
+    requires_once_in_order: ClassVar[bool] = False
 
     def __init__(self, model: Model | None = None) -> None:
         self._model = model or Queue()
 
     def judge(self, recording: Recording) -> CheckResult:
         tally = _Tally(recording, self._model)
-        result = self._violation(tally) or _judge_completeness(recording, tally)
+        result = self._find_violation(tally) or _judge_completeness(recording, tally)
         return replace(result, counts=tally.counts())
 
-    def _violation(self, tally: "_Tally") -> CheckResult | None:
+    def _find_violation(self, tally: "_Tally") -> CheckResult | None:
         if tally.invented:
             return _report_invented(tally.invented[0])
         if tally.lossy_queues:
-            return _report_lost(tally.lossy_queues[0], tally.lost_count, tally.acknowledged_count)
-        if self.is_strict and tally.duplicates:
+            return _report_lost(tally)
+        if self.requires_once_in_order and tally.duplicates:
             return _report_duplicated(tally.duplicates[0])
-        if self.is_strict and tally.overtaken:
-            return _report_reordered(*tally.overtaken[0])
+        if self.requires_once_in_order and tally.reorderings:
+            return _report_reordered(tally.reorderings[0])
         return None
 
 
@@ -76,7 +72,7 @@ class FifoQueue(TotalQueue):
     """Every acknowledged message leaves the queue once, and in order."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    is_strict: ClassVar[bool] = True
+    requires_once_in_order: ClassVar[bool] = True
 
 
 class SingleDelivery:
@@ -86,9 +82,7 @@ class SingleDelivery:
     needs: ClassVar[tuple[str, ...]] = ("ok:enqueue", "ok:dequeue")
 
     def judge(self, recording: Recording) -> CheckResult:
-        calls = calls_of(recording)
-        keyed = has_keys(calls, Queue())
-        queues = [_index_queue(queue_calls, keyed=keyed) for queue_calls in objects_of(calls, Queue()).values()]
+        queues = _queue_histories(recording, Queue()).values()
         for queue in queues:
             if duplicates := _find_duplicates(queue):
                 return _report_duplicated(duplicates[0])
@@ -105,29 +99,29 @@ class _QueueHistory:
 
     sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
-    found_empty: list[Call] = field(default_factory=list)
-    """The dequeues that found no message."""
-    indeterminate_dequeues: int = 0
-    """Each of them may have taken a message."""
+    empty_dequeues: list[Call] = field(default_factory=list)
+    """The dequeues that found the queue empty."""
+    unanswered_dequeue_count: int = 0
+    """Each unanswered dequeue may have taken a message that no client saw."""
 
     @property
     def missing(self) -> list[Call]:
         """The acknowledged enqueues whose messages no client received."""
         missing = []
-        for value, calls in self.sent.items():
-            acknowledged = [call for call in calls if call.outcome == "ok"]
-            times_received = len(self.received.get(value, ()))
+        for message, enqueues in self.sent.items():
+            acknowledged = [call for call in enqueues if call.outcome == "ok"]
+            times_received = len(self.received.get(message, ()))
             # Clients may send equal messages. Each dequeue accounts for one of them.
             missing += acknowledged[times_received:]
         return sorted(missing, key=lambda call: call.invoked.index)
 
     @property
-    def overlooked(self) -> list[Call]:
+    def missing_from_empty_queue(self) -> list[Call]:
         """The missing messages that were acknowledged before a dequeue found the queue empty.
 
-        They are lost, unless indeterminate dequeues took them.
+        They are lost, unless unanswered dequeues took them.
         """
-        last_empty_row = max((call.invoked.index for call in self.found_empty), default=-1)
+        last_empty_row = max((call.invoked.index for call in self.empty_dequeues), default=-1)
         return [call for call in self.missing if call.last.index < last_empty_row]
 
 
@@ -138,26 +132,32 @@ class _Delivery(NamedTuple):
     dequeue: Call
 
 
+class _Reordering(NamedTuple):
+    """The `overtaker` was sent after the `overtaken` message, but received before it."""
+
+    overtaken: _Delivery
+    overtaker: _Delivery
+
+
 class _Tally:
     """The anomalies and totals of all queues in a history."""
 
     def __init__(self, recording: Recording, model: Model) -> None:
-        calls = calls_of(recording)
-        keyed = has_keys(calls, model)
-        self.queues: list[_QueueHistory] = []
+        queues_by_key = _queue_histories(recording, model)
+        self.queues = list(queues_by_key.values())
         self.invented: list[Call] = []
-        for key, queue_calls in objects_of(calls, model).items():
-            queue = _index_queue(queue_calls, keyed=keyed)
-            self.queues.append(queue)
+        for key, queue in queues_by_key.items():
             initial = hashable(recording.info.initial_value(key) or [])
             self.invented += _find_invented(queue, initial=set(initial))
 
         self.duplicates = [dequeues for queue in self.queues for dequeues in _find_duplicates(queue)]
-        self.overtaken = [pair for queue in self.queues for pair in _find_overtaken(queue)]
-        self.lossy_queues = [queue for queue in self.queues if len(queue.overlooked) > queue.indeterminate_dequeues]
-        """Queues that lack more messages than their indeterminate dequeues can have taken."""
+        self.reorderings = [reordering for queue in self.queues for reordering in _find_reorderings(queue)]
+        self.lossy_queues = [
+            queue for queue in self.queues if len(queue.missing_from_empty_queue) > queue.unanswered_dequeue_count
+        ]
+        """Queues that lack more messages than their unanswered dequeues can have taken."""
 
-        self.lost_count = sum(len(queue.overlooked) for queue in self.lossy_queues)
+        self.lost_count = sum(len(queue.missing_from_empty_queue) for queue in self.lossy_queues)
         self.acknowledged_count = len(successful_calls(recording, "enqueue"))
         self.received_count = sum(len(dequeues) for queue in self.queues for dequeues in queue.received.values())
 
@@ -167,7 +167,7 @@ class _Tally:
             "received": self.received_count,
             "lost": self.lost_count,
             "duplicated": len(self.duplicates),
-            "reordered": len(self.overtaken),
+            "reordered": len(self.reorderings),
             "never_sent": len(self.invented),
         }
 
@@ -177,9 +177,9 @@ def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
     missing = sum(len(queue.missing) for queue in tally.queues)
     if not tally.received_count:
         return too_few_operations(recording, "Nothing was compared: no client received a message.")
-    if any(queue.overlooked for queue in tally.queues):
-        indeterminate = sum(queue.indeterminate_dequeues for queue in tally.queues)
-        why = f"Missing messages: {missing}. Unanswered dequeues ({indeterminate}) may have taken them."
+    if any(queue.missing_from_empty_queue for queue in tally.queues):
+        unanswered = sum(queue.unanswered_dequeue_count for queue in tally.queues)
+        why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
         return too_few_answers(recording, why)
     if missing:
         return untested(
@@ -187,12 +187,18 @@ def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
             "Dequeue until it is empty."
         )
     why = f"All {tally.acknowledged_count} acknowledged messages came out of the queue."
-    if tally.duplicates or tally.overtaken:
-        why += f" {len(tally.duplicates)} came more than once, {len(tally.overtaken)} out of order."
+    if tally.duplicates or tally.reorderings:
+        why += f" {len(tally.duplicates)} came more than once, {len(tally.reorderings)} out of order."
     return passed(why)
 
 
-# From calls to the history of one queue.
+# From calls to the history of each queue.
+
+
+def _queue_histories(recording: Recording, model: Model) -> dict[ObjectKey, _QueueHistory]:
+    calls = calls_of(recording)
+    keyed = has_keys(calls, model)
+    return {key: _index_queue(queue_calls, keyed=keyed) for key, queue_calls in objects_of(calls, model).items()}
 
 
 def _index_queue(calls: list[Call], *, keyed: bool) -> _QueueHistory:
@@ -205,7 +211,7 @@ def _index_queue(calls: list[Call], *, keyed: bool) -> _QueueHistory:
             queue.sent[hashable(sent)].append(call)
         elif call.invoked.f == "dequeue":
             _record_dequeue(queue, call, [] if result is None else [result])
-        else:  # A drain returns a list of messages.
+        else:  # A `drain` dequeues until the queue is empty, and returns all messages that it took.
             _record_dequeue(queue, call, result or [])
     for dequeues in queue.received.values():
         dequeues.sort(key=lambda call: call.last.index)
@@ -219,20 +225,20 @@ def _without_queue_name(value: Any, *, keyed: bool) -> Any:
     return value[1] if value else None
 
 
-def _record_dequeue(queue: _QueueHistory, call: Call, values: list[object]) -> None:
+def _record_dequeue(queue: _QueueHistory, call: Call, messages: list[object]) -> None:
     """Record what a dequeue or drain received, and whether it found the queue empty."""
-    for value in values:
-        queue.received[hashable(value)].append(call)
+    for message in messages:
+        queue.received[hashable(message)].append(call)
     if call.outcome == "info":
-        queue.indeterminate_dequeues += 1
-    elif _shows_empty_queue(call, values):
-        queue.found_empty.append(call)
+        queue.unanswered_dequeue_count += 1
+    elif _shows_empty_queue(call, messages):
+        queue.empty_dequeues.append(call)
 
 
-def _shows_empty_queue(call: Call, values: list[object]) -> bool:
+def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
     """Return whether a dequeue or drain with a known outcome found the queue empty."""
     if call.outcome == "ok":
-        return not values or call.invoked.f == "drain"  # A drain stops only at an empty queue.
+        return not messages or call.invoked.f == "drain"  # A drain stops only at an empty queue.
     # Some clients report an empty queue as a failure. Any other error says nothing about the queue.
     return not call.error or EMPTY_QUEUE_ERROR.search(call.error) is not None
 
@@ -242,21 +248,21 @@ def _shows_empty_queue(call: Call, values: list[object]) -> bool:
 
 def _find_invented(queue: _QueueHistory, initial: set[Hashable]) -> Iterator[Call]:
     """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
-    for value, (dequeue, *_) in queue.received.items():
-        enqueues = (call for call in queue.sent.get(value, ()) if call.outcome != "fail")
-        if value not in initial and not any(call.invoked.index < dequeue.last.index for call in enqueues):
-            yield dequeue
+    for message, (first_dequeue, *_) in queue.received.items():
+        enqueues = (call for call in queue.sent.get(message, ()) if call.outcome != "fail")
+        if message not in initial and not any(call.invoked.index < first_dequeue.last.index for call in enqueues):
+            yield first_dequeue
 
 
-def _find_overtaken(queue: _QueueHistory) -> list[tuple[_Delivery, _Delivery]]:
+def _find_reorderings(queue: _QueueHistory) -> list[_Reordering]:
     """Return each overtaken message, with one that overtook it.
 
     Only certain cases count: both values are unique, and neither the enqueues nor the dequeues overlap.
     """
     deliveries = [
-        _Delivery(calls[0], queue.received[value][0])
-        for value, calls in queue.sent.items()
-        if len(calls) == 1 and value in queue.received
+        _Delivery(enqueues[0], queue.received[message][0])
+        for message, enqueues in queue.sent.items()
+        if len(enqueues) == 1 and message in queue.received
     ]
     deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
 
@@ -269,24 +275,24 @@ def _find_overtaken(queue: _QueueHistory) -> list[tuple[_Delivery, _Delivery]]:
         first_received[i] = min(candidates, key=lambda delivery: delivery.dequeue.last.index)
 
     enqueue_rows = [delivery.enqueue.invoked.index for delivery in deliveries]
-    overtaken = []
+    reorderings = []
     for delivery in deliveries:
         if delivery.enqueue.outcome != "ok":
-            continue  # An indeterminate enqueue may take effect at any later time, so nothing can overtake it.
+            continue  # An unanswered enqueue may take effect at any later time, so nothing can overtake it.
         first_sent_later = bisect_left(enqueue_rows, delivery.enqueue.last.index)
         if first_sent_later == len(deliveries):
             continue
         rival = first_received[first_sent_later]
         if rival.dequeue.last.index < delivery.dequeue.invoked.index:
-            overtaken.append((delivery, rival))
-    return overtaken
+            reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
+    return reorderings
 
 
 def _find_duplicates(queue: _QueueHistory) -> list[list[Call]]:
     """Return the dequeues of each message that came out more often than it was sent."""
     repeated = []
-    for value, dequeues in queue.received.items():
-        times_sent = len(queue.sent.get(value, ()))
+    for message, dequeues in queue.received.items():
+        times_sent = len(queue.sent.get(message, ()))
         if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
             repeated.append(dequeues)
     return repeated
@@ -305,14 +311,15 @@ def _report_invented(dequeue: Call) -> CheckResult:
     return violated(f"{text}.", operation_evidence(dequeue.last, text))
 
 
-def _report_lost(queue: _QueueHistory, count: int, acknowledged: int) -> CheckResult:
-    """Report `count` lost messages, with evidence from one queue."""
+def _report_lost(tally: _Tally) -> CheckResult:
+    """Report the lost messages of all queues, with evidence from the first."""
+    queue = tally.lossy_queues[0]
     evidence = [
         operation_evidence(call.last, f"{caller_name(call)} sent {value_text(_message_of(call))}: ok")
-        for call in queue.overlooked[:MAX_SHOWN_CALLS]
+        for call in queue.missing_from_empty_queue[:MAX_SHOWN_CALLS]
     ]
-    last_empty = max(queue.found_empty, key=lambda call: call.invoked.index)
-    why = f"{count} of {acknowledged} acknowledged messages never came out of the queue."
+    last_empty = max(queue.empty_dequeues, key=lambda call: call.invoked.index)
+    why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
     return violated(
         why, *evidence, operation_evidence(last_empty.last, f"{caller_name(last_empty)} found the queue empty")
     )
@@ -325,7 +332,8 @@ def _report_duplicated(calls: list[Call]) -> CheckResult:
     )
 
 
-def _report_reordered(overtaken: _Delivery, overtaker: _Delivery) -> CheckResult:
+def _report_reordered(reordering: _Reordering) -> CheckResult:
+    overtaken, overtaker = reordering
     overtaken_text = value_text(_message_of(overtaken.enqueue))
     overtaker_text = value_text(_message_of(overtaker.enqueue))
     why = f"{overtaker_text} came out of the queue before {overtaken_text}, and was sent after it."

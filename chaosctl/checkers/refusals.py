@@ -5,9 +5,6 @@ an upper bound. A refusal is wrong if no balance between these bounds explains i
 
 For example, an account holds 100 while a debit of 30 and a credit of 5 are prepared. Its bounds are 70 and 105. So a
 node may refuse to withdraw 80, but not to withdraw 60.
-
-The *legs* of a request are the amounts that it adds to each account. A *branch* is one participant's part of a
-transaction, and a `gid` is the transaction's global ID.
 """
 
 import math
@@ -72,17 +69,17 @@ class _UnsuccessfulRequests:
     def __init__(self, calls: list[Call]) -> None:
         self._indeterminate = [call for call in calls if call.outcome == "info"]
         self._failed = sorted((call for call in calls if call.outcome == "fail"), key=_answered_ns)
-        self._longest_ns = max((call.last.time - call.invoked.time for call in self._failed), default=0)
+        self._max_latency_ns = max((call.last.time - call.invoked.time for call in self._failed), default=0)
 
     def candidates(self, refusal: Decided) -> list[Call]:
         """Return the requests that a refusal may belong to, in the order in which they were sent.
 
-        The history has no `gid`, so we take all requests that were in progress. But a `gid` usually starts with the
-        name of its client, as in "c1-7". If some of the requests are from that client, only they are candidates.
+        Requests have no transaction ID (`gid`), so we take all that were in progress. But a `gid` usually starts with
+        the name of its client, as in "c1-7". If some of the requests are from that client, only they are candidates.
         """
-        # A failed request that was in progress got its answer at most `_longest_ns` after the refusal.
+        # A failed request that was in progress got its answer at most `_max_latency_ns` after the refusal.
         start = bisect_left(self._failed, refusal.time, key=_answered_ns)
-        end = bisect_right(self._failed, refusal.time + self._longest_ns, key=_answered_ns)
+        end = bisect_right(self._failed, refusal.time + self._max_latency_ns, key=_answered_ns)
         not_ended = self._indeterminate + self._failed[start:end]
 
         in_progress = [call for call in not_ended if call.invoked.time <= refusal.time]
@@ -97,12 +94,12 @@ def _answered_ns(call: Call) -> int:
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
     """Return whether the request could have overdrawn an account, or raised one above the limit."""
-    request = call.invoked.value
+    arguments = call.invoked.value
     limit = recording.info.int_option("limit") or math.inf
-    legs = dict(legs_of(call))
-    if "guarantor" in request:  # This account does not change, but it must cover the amount too.
-        legs[request["guarantor"]] = -request["amount"]
-    for account, amount in legs.items():
+    amount_by_account = dict(legs_of(call))
+    if "guarantor" in arguments:  # This account does not change, but it must cover the amount too.
+        amount_by_account[arguments["guarantor"]] = -arguments["amount"]
+    for account, amount in amount_by_account.items():
         lowest, highest = _balance_bounds(recording, account, call.invoked.time, refused_ns)
         may_overdraw = lowest + amount < 0
         may_exceed_limit = amount > 0 and highest + amount > limit
@@ -127,7 +124,7 @@ def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: i
 
 
 class _Change(NamedTuple):
-    """The amount that one branch adds to an account. A step that did not happen has the time END_OF_TIME."""
+    """What one node's part of a transaction adds to an account. A step that did not happen is at END_OF_TIME."""
 
     amount: int
     prepared_ns: int

@@ -27,7 +27,7 @@ from chaosctl.history.calls import Call, calls_of, successful_calls
 from chaosctl.history.event_types.storage import Replaced
 from chaosctl.history.events import events_of, json_key, was_emitted
 from chaosctl.history.recording import Recording
-from chaosctl.history.registers import answer_keys, final_values, surviving_writes
+from chaosctl.history.registers import encoded_siblings, final_values, surviving_writes
 from chaosctl.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.verdict.result import CheckResult, Rank, most_severe, passed, violated
 
@@ -38,25 +38,13 @@ class Convergence:
     needs: ClassVar[tuple[str, ...]] = ("f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        calls = calls_of(recording)
-        written = {tuple(map(json_key, call.invoked.value)) for call in calls_of(recording, "write")}
-        # The value of a set or a counter combines many updates. Only that of a register must match a single write.
-        is_register = not any(call.invoked.f in ("add", "increment") for call in calls)
-        reads_by_key: defaultdict[bytes, list[Call]] = defaultdict(list)
+        reads_by_key: _ReadsByKey = defaultdict(list)
         for read in successful_calls(recording, "read", final=True):
             reads_by_key[json_key(read.invoked.value[0])].append(read)
-        updated_ns = _last_updates_ns(calls)
 
-        differences = []
-        for key, (first, *others) in reads_by_key.items():
-            differing = [read for read in others if read.result[1] != first.result[1]]
-            if differing:
-                finding = _report_divergence(first, differing[0])
-                differences.append(overdue_in_final_read(recording, first, updated_ns.get(key, 0), finding))
-            elif is_register and _shows_unwritten_value(first, written):
-                why = f"No client wrote the value that all replicas have at the end: {read_text(first)}."
-                return violated(why, operation_evidence(first.last, read_text(first)))
-        if longest_overdue := most_severe(differences):
+        if violation := _find_agreement_on_unwritten_value(recording, reads_by_key):
+            return violation
+        if longest_overdue := most_severe(_find_diverged_keys(recording, reads_by_key)):
             return longest_overdue
 
         compared_keys = sum(_count_nodes(reads) > 1 for reads in reads_by_key.values())
@@ -125,10 +113,43 @@ class NoResurrection:
         return passed("No removed element came back.", removals=len(removals))
 
 
-def _shows_unwritten_value(read: Call, written: set[tuple[bytes, ...]]) -> bool:
-    """Return whether a read returned a value or sibling that is not in `written`: (key, value) pairs as JSON."""
-    key, value = read.result
-    return any((json_key(key), sibling) not in written for sibling in answer_keys(value))
+# Replicas that differ, or agree on a wrong value.
+
+
+_ReadsByKey = dict[bytes, list[Call]]
+"""The final reads, by the JSON of their key."""
+
+
+def _find_agreement_on_unwritten_value(recording: Recording, reads_by_key: _ReadsByKey) -> CheckResult | None:
+    """Find a register whose replicas all end with a value, or a sibling, that no client wrote."""
+    written_pairs = {tuple(map(json_key, call.invoked.value)) for call in calls_of(recording, "write")}
+    if any(call.invoked.f in ("add", "increment") for call in calls_of(recording)):
+        return None  # The value of a set or a counter combines many updates.
+    for reads in reads_by_key.values():
+        if _first_dissenting_read(reads) is not None:
+            continue
+        read = reads[0]
+        key, value = read.result
+        if any((json_key(key), sibling) not in written_pairs for sibling in encoded_siblings(value)):
+            why = f"No client wrote the value that all replicas have at the end: {read_text(read)}."
+            return violated(why, operation_evidence(read.last, read_text(read)))
+    return None
+
+
+def _find_diverged_keys(recording: Recording, reads_by_key: _ReadsByKey) -> Iterator[CheckResult]:
+    """Yield an overdue finding for each key whose final reads differ."""
+    updated_ns = _last_updates_ns(calls_of(recording))
+    for key, reads in reads_by_key.items():
+        dissenting = _first_dissenting_read(reads)
+        if dissenting is not None:
+            finding = _report_divergence(reads[0], dissenting)
+            yield overdue_in_final_read(recording, reads[0], updated_ns.get(key, 0), finding)
+
+
+def _first_dissenting_read(reads: list[Call]) -> Call | None:
+    """Return the first read of a key with another value than `reads[0]`, if there is one."""
+    first, *others = reads
+    return next((read for read in others if read.result[1] != first.result[1]), None)
 
 
 def _count_nodes(reads: list[Call]) -> int:
@@ -211,8 +232,8 @@ def _sum_bounds(increments: list[Call], key: object) -> tuple[int, int]:
     low = 0
     high = 0
     for call in increments:
-        counter, amount = call.invoked.value
-        if counter != key:
+        counter_key, amount = call.invoked.value
+        if counter_key != key:
             continue
         if call.outcome == "ok":
             low += amount

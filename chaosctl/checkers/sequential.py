@@ -5,25 +5,24 @@ linearizability, it allows stale reads. It is also not *local*: each object, suc
 although all objects together have none. So they must be searched together, which is NP-complete (P. Gibbons and
 E. Korach, 1997). The check first tries linearizability, which is cheaper and implies sequential consistency.
 
-A *lane* is a sequence of operations that must keep its order, usually those of one process. A *configuration* says how
-far each lane has come, and which state each object has then. The search advances one lane at a time. An operation is
-*indeterminate* if its client never learned the outcome. A valid order may include it or not.
+For example, x and y start at 0. The operations of each process form a *lane*, which must keep its order:
 
-For example, x and y start at 0. Each of these reads is allowed alone, but no order explains both:
+    lane 1    write x = 1, then read y = 0
+    lane 2    write y = 1, then read x = 0
 
-    process 1    write x = 1, then read y = 0
-    process 2    write y = 1, then read x = 0
+The search advances one lane at a time. After the write of lane 1 and its read, lane 2 can write, but its read no longer
+fits. Every other interleaving gets stuck as well, so this history is a violation.
 """
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
 from itertools import accumulate
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.compared_answers import count_compared, why_nothing_compared
 from chaosctl.checkers.evidence import count_text, operation_evidence
 from chaosctl.checkers.linearizability.models import Model
-from chaosctl.checkers.linearizability.plan import NO_STATE, Kind, Transitions
+from chaosctl.checkers.linearizability.plan import NO_STATE, Opcode, Transitions
 from chaosctl.checkers.linearizability.search import decide_linearizability
 from chaosctl.checkers.model_choice import infer_model, initial_models
 from chaosctl.checkers.objects import Objects, objects_of
@@ -43,6 +42,8 @@ Positions = tuple[int, ...]
 """For each lane, the number of its operations that have taken effect."""
 States = tuple[int, ...]
 """The state of each object, as the number that `Transitions` gave it."""
+Configuration = tuple[Positions, States]
+"""A point that the search has reached. It is a plain tuple because the search makes very many."""
 
 
 class Sequential:
@@ -83,7 +84,7 @@ class Sequential:
 def _search_all_objects(objects: Objects, models: dict[Hashable, Model], answer_count: int) -> CheckResult:
     """Judge a history that is not known to be linearizable."""
     search = _Search(objects, models)
-    is_sequential = search.run()
+    is_sequential = search.has_valid_order()
     operation_count = sum(map(len, search.lanes))
     if is_sequential is None:
         return untested(
@@ -109,6 +110,11 @@ def _report_no_valid_order(search: "_Search", operation_count: int) -> CheckResu
     return violated(why, *evidence[: MAX_SHOWN_PROCESSES + 1], operations=operation_count)
 
 
+class _LanePosition(NamedTuple):
+    lane_index: int
+    position: int
+
+
 @dataclass(frozen=True, slots=True)
 class _Operation:
     """An operation in a lane."""
@@ -116,14 +122,13 @@ class _Operation:
     call: Call
     object_index: int
     """The position of its object in `States`."""
-    kind: Kind
+    opcode: Opcode
     """The number that `Transitions` gave its name and value."""
     is_read: bool
-    is_needed: bool
-    """False if it is indeterminate: a valid order may leave it out."""
-    main_lane: int = 0
-    predecessor_count: int = 0
-    """In a side lane: so many operations of the process's `main_lane` must take effect before this one."""
+    is_required: bool
+    """False if its client never learned the outcome: a valid order may leave it out."""
+    not_before: _LanePosition | None = None
+    """In a side lane: how far the main lane of its process must have come."""
 
 
 class _Search:
@@ -134,16 +139,17 @@ class _Search:
         self.transitions = Transitions(model)
         self.lanes = _lanes_of(objects, model, self.transitions)
         self.initial_states = tuple(self.transitions.state_number(models[key].initial) for key in objects)
-        self.needed_before = [_count_needed(lane) for lane in self.lanes]
-        """By lane and position, the number of needed operations before it."""
-        self.furthest: Positions = (0,) * len(self.lanes)
+        self.required_before = [_required_prefix_counts(lane) for lane in self.lanes]
+        """By lane and position, the number of required operations before it."""
+        self.start: Positions = (0,) * len(self.lanes)
+        self.furthest = self.start
         """The end of the longest valid order so far."""
 
-    def run(self) -> bool | None:
+    def has_valid_order(self) -> bool | None:
         """Return whether a valid order exists, or None if the budget runs out. Earlier invocations are tried first."""
-        stack = [(self.furthest, self.initial_states)]
-        seen: set[tuple[Positions, States]] = set()
-        all_needed = sum(counts[-1] for counts in self.needed_before)
+        stack = [(self.start, self.initial_states)]
+        seen: set[Configuration] = set()
+        required_count = sum(counts[-1] for counts in self.required_before)
         while stack:
             positions, states = self._skip_fitting_reads(*stack.pop())
             if (positions, states) in seen:
@@ -152,34 +158,34 @@ class _Search:
                 return None
             seen.add((positions, states))
 
-            explained = self.count_explained(positions)
-            if explained == all_needed:
+            explained_count = self.count_explained(positions)
+            if explained_count == required_count:
                 return True
-            if explained > self.count_explained(self.furthest):
+            if explained_count > self.count_explained(self.furthest):
                 self.furthest = positions
             stack += self._successors(positions, states)
         return False
 
     def count_explained(self, positions: Positions) -> int:
-        """Return how many needed operations lie before these positions."""
-        return sum(counts[position] for counts, position in zip(self.needed_before, positions, strict=True))
+        """Return how many required operations lie before these positions."""
+        return sum(counts[position] for counts, position in zip(self.required_before, positions, strict=True))
 
-    def _skip_fitting_reads(self, positions: Positions, states: States) -> tuple[Positions, States]:
+    def _skip_fitting_reads(self, positions: Positions, states: States) -> Configuration:
         """Advance each lane past the reads that return the current state.
 
         A read changes nothing. If some valid order has it later, that order stays valid with the read moved here. So
         the search need not branch on it.
         """
         advanced = list(positions)
-        for number, lane in enumerate(self.lanes):
-            while advanced[number] < len(lane):
-                operation = lane[advanced[number]]
+        for lane_index, lane in enumerate(self.lanes):
+            while advanced[lane_index] < len(lane):
+                operation = lane[advanced[lane_index]]
                 if not operation.is_read or self._state_after(operation, states) == NO_STATE:
                     break
-                advanced[number] += 1
+                advanced[lane_index] += 1
         return tuple(advanced), states
 
-    def _successors(self, positions: Positions, states: States) -> Iterator[tuple[Positions, States]]:
+    def _successors(self, positions: Positions, states: States) -> Iterator[Configuration]:
         """Yield the configuration after each operation that can take effect.
 
         The latest invocation comes first, so that the earliest ends up on top of the stack.
@@ -191,7 +197,8 @@ class _Search:
 
         for lane_index in sorted(heads, key=lambda lane_index: heads[lane_index].call.invoked.index, reverse=True):
             operation = heads[lane_index]
-            if positions[operation.main_lane] < operation.predecessor_count:
+            not_before = operation.not_before
+            if not_before is not None and positions[not_before.lane_index] < not_before.position:
                 continue
             state = self._state_after(operation, states)
             if state != NO_STATE:
@@ -201,12 +208,12 @@ class _Search:
 
     def _state_after(self, operation: _Operation, states: States) -> int:
         """Return the next state of the operation's object, or NO_STATE if the operation cannot happen now."""
-        return self.transitions.move(states[operation.object_index], operation.kind)
+        return self.transitions.move(states[operation.object_index], operation.opcode)
 
 
-def _count_needed(lane: list[_Operation]) -> list[int]:
-    """Return how many operations are needed among the first 0, 1, 2, ... of a lane."""
-    return list(accumulate((operation.is_needed for operation in lane), initial=0))
+def _required_prefix_counts(lane: list[_Operation]) -> list[int]:
+    """Return how many operations are required among the first 0, 1, 2, ... of a lane."""
+    return list(accumulate((operation.is_required for operation in lane), initial=0))
 
 
 def _replace_item(items: tuple[int, ...], index: int, item: int) -> tuple[int, ...]:
@@ -218,32 +225,32 @@ def _lanes_of(objects: Objects, model: Model, transitions: Transitions) -> list[
     by_process: dict[int, list[_Operation]] = {}
     for object_index, calls in enumerate(objects.values()):
         for step in steps_of(calls, model):
-            kind = transitions.kind_of(step.f, step.value)
+            opcode = transitions.opcode_of(step.f, step.value)
             call = calls[step.number]
             operation = _Operation(
-                call, object_index, kind, is_read=step.f in model.reads, is_needed=call.outcome == "ok"
+                call, object_index, opcode, is_read=step.f in model.reads, is_required=call.outcome == "ok"
             )
             by_process.setdefault(call.invoked.process, []).append(operation)
 
     lanes: list[list[_Operation]] = []
     for operations in by_process.values():
-        lanes += _lanes_of_process(operations, main_lane=len(lanes))
+        lanes += _lanes_of_process(operations, main_lane_index=len(lanes))
     return lanes
 
 
-def _lanes_of_process(operations: list[_Operation], main_lane: int) -> list[list[_Operation]]:
-    """Return the main lane of a process, and a side lane for each indeterminate operation after which it continued.
+def _lanes_of_process(operations: list[_Operation], main_lane_index: int) -> list[list[_Operation]]:
+    """Return the main lane of a process, and a side lane for each unanswered operation after which it continued.
 
     Such an operation may take effect after later ones of its process, or never. In the main lane it would block them.
-    It still cannot take effect before the earlier ones, so it remembers their number and the index of their lane.
+    It still cannot take effect before the earlier ones.
     The last operation blocks nothing, so it stays in the main lane in any case.
     """
     *earlier, last = sorted(operations, key=lambda operation: operation.call.invoked.index)
-    needed: list[_Operation] = []
+    required: list[_Operation] = []
     side_lanes = []
     for operation in earlier:
-        if operation.is_needed:
-            needed.append(operation)
+        if operation.is_required:
+            required.append(operation)
         else:
-            side_lanes.append([replace(operation, main_lane=main_lane, predecessor_count=len(needed))])
-    return [[*needed, last], *side_lanes]
+            side_lanes.append([replace(operation, not_before=_LanePosition(main_lane_index, len(required)))])
+    return [[*required, last], *side_lanes]

@@ -8,8 +8,7 @@ in every order:
 - A process's later write of a key is newer than its earlier one.
 - A version that a session saw replaced is older than its replacement.
 
-A *version* is the value of one write. *Siblings* are concurrent versions that a read returns together. In these
-violations, A, B and C are sessions, and x and y start at 0:
+In these violations, A, B and C are sessions, and x and y start at 0:
 
     read your writes       A writes x = 1 and reads x = 0.
     monotonic reads        A writes x = 1. B reads x = 1 and then x = 0.
@@ -19,67 +18,23 @@ violations, A, B and C are sessions, and x and y start at 0:
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Literal, NamedTuple
+from typing import ClassVar, Literal, NamedTuple
 
 from chaosctl.checkers.evidence import count_text, operation_evidence
 from chaosctl.checkers.linearizability.models import KeyValue, Model, Register
-from chaosctl.checkers.objects import has_keys
 from chaosctl.checkers.sentences import call_text
-from chaosctl.checkers.values import hashable
-from chaosctl.history.calls import Call, calls_of
+from chaosctl.checkers.session_history import Access, Session, Version, session_history, split_key
+from chaosctl.history.calls import Call
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import not_applicable, too_few_operations
 from chaosctl.verdict.result import CheckResult, passed, violated
-
-READS = ("read", "get")
-WRITES = ("write", "put", "cas")
-
-
-class Version(NamedTuple):
-    """A write, identified by its process and its position in the history. The initial value has no process."""
-
-    process: int | None
-    number: int
-
-    def is_older_than(self, other: "Version") -> bool:
-        """Return whether it is older in every order that a store may choose."""
-        if self.process is None:
-            return other.process is not None
-        return self.process == other.process and self.number < other.number
-
-
-INITIAL_VERSION = Version(None, 0)
-
-_Versions = dict[tuple[Hashable, Hashable], Version | None]
-"""The version of each written (key, value), or None if it was written more than once."""
-
-
-class Access(NamedTuple):
-    """A successful read or write. A read has several versions if the store returned siblings."""
-
-    call: Call
-    key: Hashable
-    is_write: bool
-    versions: tuple[Version, ...]
-
-    @property
-    def has_siblings(self) -> bool:
-        return len(self.versions) > 1
-
-
-Session = list[Access]
-"""The successful reads and writes of one process, in order."""
-
-
-# The checks.
 
 
 class SessionGuarantee:
     """Base class of the four checks."""
 
     needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
-    promise: ClassVar[str]
-    """What the guarantee says, as the end of the reason for a pass."""
+    guarantee_text: ClassVar[str]
 
     def __init__(self, model: Model | None = None) -> None:
         self._model = model
@@ -87,19 +42,20 @@ class SessionGuarantee:
     def judge(self, recording: Recording) -> CheckResult:
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
-        sessions, ambiguous = _sessions_of(recording, self._model or Register())
+        history = session_history(recording, self._model or Register())
 
-        compared = 0
-        for violation in self.check_reads(sessions):
+        read_count = 0
+        for violation in self.judge_reads(history.sessions):
             if violation:
                 return violation
-            compared += 1
-        if not compared:
+            read_count += 1
+        if not read_count:
             why = "Nothing was compared: no read came after anything that it had to show."
             return too_few_operations(recording, why)
-        return passed(f"{count_text(compared, 'read')} compared: {self.promise}.", reads=compared, ambiguous=ambiguous)
+        why = f"{count_text(read_count, 'read')} compared: {self.guarantee_text}."
+        return passed(why, reads=read_count, ambiguous=history.ambiguous_count)
 
-    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         """Yield one item per read that the guarantee constrains: its violation, or None if the read is right.
 
         `judge` counts the items, because a history without any such read proves nothing.
@@ -110,43 +66,43 @@ class SessionGuarantee:
 class ReadYourWrites(SessionGuarantee):
     """A client reads its own acknowledged writes, or newer values."""
 
-    promise = "every process read its own writes"
+    guarantee_text = "every process read its own writes"
 
-    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         for session in sessions:
-            written = _LowerBounds()
+            own_writes = _LowerBounds()
             for access in session:
                 if access.is_write:
-                    written.add(access.key, access.versions[0], (access.call,))
-                elif access.key in written.by_key:
-                    yield _judge_read(access, written.evidence_against(access), "which is older than its own write")
+                    own_writes.add(access.key, access.versions[0], (access.call,))
+                elif access.key in own_writes.by_key:
+                    yield _judge_read(access, own_writes.witnesses_against(access), "which is older than its own write")
 
 
 class MonotonicReads(SessionGuarantee):
     """A client never reads an older value than before."""
 
-    promise = "no process read anything older than before"
+    guarantee_text = "no process read anything older than before"
 
-    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         for session in sessions:
-            yield from self._check_session([access for access in session if not access.is_write])
+            yield from self._judge_session([access for access in session if not access.is_write])
 
-    def _check_session(self, reads: list[Access]) -> Iterator[CheckResult | None]:
+    def _judge_session(self, reads: list[Access]) -> Iterator[CheckResult | None]:
         """Check that no read falls behind an earlier one, or returns to a version that the session saw replaced.
 
         The second rule covers versions of different writers, whose order we do not know. If a session reads 1, 2 and
         then 1 again, one of its reads went back, whichever version is newer. Reads with siblings show no such order.
         """
         seen = _LowerBounds()
-        replaced: dict[tuple[Hashable, Version], tuple[Call, ...]] = {}  # The two reads that showed each replacement.
+        replaced: dict[tuple[Hashable, Version], _Witnesses] = {}  # The two reads that showed each replacement.
         last_reads: dict[Hashable, Access] = {}
         for read in reads:
             previous = last_reads.get(read.key)
             if previous is not None:
-                evidence = seen.evidence_against(read)
-                if not evidence and not read.has_siblings:
-                    evidence = replaced.get((read.key, read.versions[0]), ())
-                yield _judge_read(read, evidence, "which is older than its earlier read")
+                witnesses = seen.witnesses_against(read)
+                if not witnesses and not read.has_siblings:
+                    witnesses = replaced.get((read.key, read.versions[0]), ())
+                yield _judge_read(read, witnesses, "which is older than its earlier read")
 
                 if previous.versions != read.versions and not previous.has_siblings and not read.has_siblings:
                     replaced.setdefault((read.key, previous.versions[0]), (previous.call, read.call))
@@ -159,11 +115,11 @@ class MonotonicReads(SessionGuarantee):
 class MonotonicWrites(SessionGuarantee):
     """If you see a write of a client, you also see its earlier writes."""
 
-    promise = "every process's writes were seen in its order"
+    guarantee_text = "every process's writes were seen in its order"
 
-    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         dependencies_by_write = _dependencies_of_writes(sessions, on="writes")
-        yield from _check_dependencies(
+        yield from _judge_dependent_reads(
             sessions, dependencies_by_write, "although it had seen a later write of the same client"
         )
 
@@ -171,11 +127,11 @@ class MonotonicWrites(SessionGuarantee):
 class WritesFollowReads(SessionGuarantee):
     """If you see a write, you also see what its writer had read before."""
 
-    promise = "every write was seen after what its writer had read"
+    guarantee_text = "every write was seen after what its writer had read"
 
-    def check_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
         dependencies_by_write = _dependencies_of_writes(sessions, on="reads")
-        yield from _check_dependencies(
+        yield from _judge_dependent_reads(
             sessions, dependencies_by_write, "although it had seen a write that followed a newer value"
         )
 
@@ -183,35 +139,39 @@ class WritesFollowReads(SessionGuarantee):
 # What a session must see.
 
 
+_Witnesses = tuple[Call, ...]
+"""The earlier calls that oblige a session to see a version. A report cites them."""
+
+
 class _Bound(NamedTuple):
-    """A version that a session must see, and the operations that say so."""
+    """A version that a session must see."""
 
     version: Version
-    evidence: tuple[Call, ...]
+    witnesses: _Witnesses
 
 
 @dataclass
 class _LowerBounds:
-    """The versions that a session's reads must not fall behind, by key and writer, each with its evidence.
+    """The versions that a session's reads must not fall behind, by key and writer.
 
     A key needs a bound for each writer, because we can compare only the versions of the same writer.
     """
 
     by_key: dict[Hashable, dict[int | None, _Bound]] = field(default_factory=dict)
 
-    def add(self, key: Hashable, version: Version, evidence: tuple[Call, ...]) -> None:
+    def add(self, key: Hashable, version: Version, witnesses: _Witnesses) -> None:
         """Raise the bound for the version's writer."""
         by_writer = self.by_key.setdefault(key, {})
         known = by_writer.get(version.process)
         if known is None or known.version.number < version.number:
-            by_writer[version.process] = _Bound(version, evidence)
+            by_writer[version.process] = _Bound(version, witnesses)
 
-    def evidence_against(self, access: Access) -> tuple[Call, ...]:
-        """Return the evidence for a bound that the read falls behind, or () if there is none."""
-        for version, evidence in self.by_key.get(access.key, {}).values():
+    def witnesses_against(self, access: Access) -> _Witnesses:
+        """Return the witnesses of a bound that the read falls behind, or () if there is none."""
+        for version, witnesses in self.by_key.get(access.key, {}).values():
             # A read with siblings is stale only if all of them are too old.
             if all(shown.is_older_than(version) for shown in access.versions):
-                return evidence
+                return witnesses
         return ()
 
 
@@ -230,14 +190,14 @@ def _dependencies_of_writes(sessions: list[Session], *, on: Literal["writes", "r
         for access in session:
             if access.is_write:
                 dependencies_by_write[access.versions[0]] = _Dependencies(access, tuple(latest.values()))
-            kind = "writes" if access.is_write else "reads"
-            if kind == on:
+            access_type = "writes" if access.is_write else "reads"
+            if access_type == on:
                 latest[access.key] = access
     return dependencies_by_write
 
 
-def _check_dependencies(
-    sessions: list[Session], dependencies_by_write: dict[Version, _Dependencies], why: str
+def _judge_dependent_reads(
+    sessions: list[Session], dependencies_by_write: dict[Version, _Dependencies], complaint: str
 ) -> Iterator[CheckResult | None]:
     """Check that a session that has seen a write also sees what the write depends on."""
     for session in sessions:
@@ -246,7 +206,7 @@ def _check_dependencies(
             if access.is_write:
                 continue
             if access.key in required.by_key:
-                yield _judge_read(access, required.evidence_against(access), why)
+                yield _judge_read(access, required.witnesses_against(access), complaint)
             for version in access.versions:
                 if version in dependencies_by_write:
                     _require_predecessors(required, dependencies_by_write[version], access)
@@ -255,95 +215,17 @@ def _check_dependencies(
 def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, read: Access) -> None:
     """Raise a session's bounds, because `read` has seen the write with these dependencies."""
     for earlier in dependencies.predecessors:
-        evidence = (earlier.call, dependencies.write.call, read.call)
+        witnesses = (earlier.call, dependencies.write.call, read.call)
         for version in earlier.versions:
-            required.add(earlier.key, version, evidence)
+            required.add(earlier.key, version, witnesses)
 
 
-def _judge_read(read: Access, earlier: tuple[Call, ...], why: str) -> CheckResult | None:
-    """Report a read as stale if `earlier` operations required a newer version. Return None if there are none."""
-    if not earlier:
+def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> CheckResult | None:
+    """Report a read as stale if `witnesses` required a newer version. Return None if there are none."""
+    if not witnesses:
         return None
     evidence = []
-    for call in (*earlier, read.call):
-        key, _value = _split_key(call.invoked.value, keyed=read.key is not None)
+    for call in (*witnesses, read.call):
+        key, _value = split_key(call.invoked.value, keyed=read.key is not None)
         evidence.append(operation_evidence(call.last, call_text(call, key)))
-    return violated(f"{call_text(read.call, read.key)}, {why}.", *evidence)
-
-
-# From the history to sessions.
-
-
-def _sessions_of(recording: Recording, model: Model) -> tuple[list[Session], int]:
-    """Return each process's accesses in order, and the number skipped because their value has no unique write."""
-    calls = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
-    keyed = has_keys(calls, model)
-    versions = _written_versions(calls, keyed=keyed)
-    sessions: dict[int, Session] = {}
-    ambiguous = 0
-    for call in calls:
-        if call.outcome != "ok":
-            continue
-        if access := _access_of(call, versions, recording, model, keyed=keyed):
-            sessions.setdefault(call.invoked.process, []).append(access)
-        else:
-            ambiguous += 1
-    return list(sessions.values()), ambiguous
-
-
-def _access_of(call: Call, versions: _Versions, recording: Recording, model: Model, *, keyed: bool) -> Access | None:
-    """Return a successful call with the versions that it wrote or read. None if a value has no unique write."""
-    is_write = call.invoked.f in WRITES
-    if is_write:
-        key, value = _written_pair(call, keyed=keyed)
-        siblings = [value]
-    else:
-        key, value = _split_key(call.result, keyed=keyed)
-        siblings = _sibling_values(value)
-
-    configured = recording.info.initial_value(key)
-    initial = model.initial if configured is None else hashable(configured)
-    observed = []
-    for sibling in siblings:
-        version = versions.get((key, sibling))
-        if sibling == initial and not is_write:
-            # If a client wrote the initial value again, the read may show either version.
-            version = None if (key, sibling) in versions else INITIAL_VERSION
-        if version is None:  # This value has several origins, or none. We cannot tell how old it is.
-            return None
-        observed.append(version)
-    return Access(call, key, is_write, tuple(observed))
-
-
-def _written_versions(calls: list[Call], *, keyed: bool) -> _Versions:
-    """Give each written value its version. A write that timed out gets one too, because a read may show it."""
-    versions: _Versions = {}
-    for number, call in enumerate(calls):
-        if call.invoked.f in WRITES and call.outcome != "fail":
-            written = _written_pair(call, keyed=keyed)
-            versions[written] = None if written in versions else Version(call.invoked.process, number)
-    return versions
-
-
-def _written_pair(write: Call, *, keyed: bool) -> tuple[Hashable, Hashable]:
-    """Return the key and the new value of a write or a compare-and-set."""
-    key, value = _split_key(write.invoked.value, keyed=keyed)
-    if write.invoked.f == "cas":
-        return key, value[1]  # [old, new]
-    return key, value
-
-
-def _split_key(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
-    """Return an operation's key and value in hashable form. Without keys, the key is None."""
-    plain = hashable(value)
-    return (plain[0], plain[1]) if keyed else (None, plain)
-
-
-def _sibling_values(value: Any) -> list[Any]:
-    """Return what a read showed: one value, or several siblings.
-
-    A store returns siblings as {"siblings": [1, 2]}. `hashable` has turned that dict into a frozenset of its items.
-    """
-    if isinstance(value, frozenset) and (siblings := dict(value).get("siblings")):
-        return list(siblings)
-    return [value]
+    return violated(f"{call_text(read.call, read.key)}, {complaint}.", *evidence)

@@ -7,12 +7,10 @@ allowed. At the end of the run, each node answers a *final read*. If that lacks 
 
 The check is stricter than Jepsen's `set-full`. It requires each element on every node, and rejects duplicate and
 unknown elements. It also measures for how long reads were stale.
-
-A node is *unread* if it answered no final read. An add is *indeterminate* if its client never learned the outcome.
 """
 
 from collections.abc import Hashable, Iterable
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import overdue_in_final_read
 from chaosctl.checkers.evidence import count_text, operation_evidence, timed_evidence, value_text
@@ -73,17 +71,17 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
     # An element counts as refused only if every add of it failed.
     refused = requested_ns.keys() - {_element_key(call.invoked.value) for call in adds if call.outcome != "fail"}
 
-    valid = _elements_of(initial)  # Grows with each read, so that an element is examined only once.
+    examined = _elements_of(initial)
     for read in sorted(reads, key=lambda read: read.last.time):
         elements = _elements_of(read.result)
         if len(elements) != len(read.result or ()):
-            return _report_invalid_read(read, f"returned {_first_duplicate(read.result)} twice in one read.")
-        for element in elements - valid:
+            return _report_invalid_read(read, f"returned {_first_duplicate_text(read.result)} twice in one read.")
+        for element in elements - examined:
             if element not in requested_ns or requested_ns[element] > read.last.time:
                 return _report_invalid_read(read, f"returned {_element_text(element)}, but no client had added it.")
             if element in refused:
                 return _report_invalid_read(read, f"returned {_element_text(element)}, but this add was refused.")
-        valid |= elements
+        examined |= elements
     return None
 
 
@@ -92,7 +90,7 @@ def _report_invalid_read(read: Call, complaint: str) -> CheckResult:
     return violated(f"{node} {complaint}", operation_evidence(read.last, f"{node} answered"))
 
 
-def _first_duplicate(result: Iterable[object]) -> str:
+def _first_duplicate_text(result: Iterable[object]) -> str:
     seen: set[ElementKey] = set()
     for element in result:
         if _element_key(element) in seen:
@@ -104,6 +102,14 @@ def _first_duplicate(result: Iterable[object]) -> str:
 # Final reads: no lost element.
 
 
+class _MissingElements(NamedTuple):
+    """The elements that final reads lack, each with the first read that lacks it."""
+
+    lost: dict[ElementKey, Call]
+    maybe_late: dict[ElementKey, Call]
+    """Their adds got no answer, and may have taken effect after that read."""
+
+
 class _FinalReadComparison:
     """Compares the final reads of a set with all elements that were acknowledged or read."""
 
@@ -112,68 +118,72 @@ class _FinalReadComparison:
         self.reads = reads
         self.finals = finals
         self.unread_nodes = unread_nodes(recording, finals)
-
-        # In the dict, a later add of an element replaces an earlier one. So sort the acknowledged ones to the end.
-        acknowledged_last = sorted(adds, key=lambda call: call.outcome == "ok")
-        self.adds = {_element_key(call.invoked.value): call for call in acknowledged_last}
-        """The add of each element. Of several, an acknowledged one."""
-        known_ns = _known_since_ns(self._without_unread(adds), self._without_unread(reads))
-        self.known_ns = {element: time for element, time in known_ns.items() if element in self.adds}
-        """When each added element became known."""
-
-        self.lost: dict[ElementKey, Call] = {}
-        """Missing elements, each with the first final read that lacks it."""
-        self.late: dict[ElementKey, Call] = {}
-        """Like `lost`, for indeterminate adds that may have taken effect after that read."""
-        for read in finals:
-            for element in self.known_ns.keys() - _elements_of(read.result):
-                # An indeterminate add must show only if another read had returned its element before this one began.
-                if self._is_acknowledged(element) or self.known_ns[element] < read.invoked.time:
-                    self.lost.setdefault(element, read)
-                else:
-                    self.late.setdefault(element, read)
+        self.add_by_element = _add_by_element(adds)
+        known_since_ns = _known_since_ns(self._without_unread(adds), self._without_unread(reads))
+        self.required_since_ns = {key: time for key, time in known_since_ns.items() if key in self.add_by_element}
+        """The elements that the final reads must have, and when each became known."""
 
     def judge(self) -> CheckResult:
-        lost_acknowledged = sum(map(self._is_acknowledged, self.lost))
-        counts = {"elements": len(self.known_ns), "lost": lost_acknowledged}
-        counts |= _staleness_counts(self.known_ns, self.reads)
-        if lost_acknowledged < len(self.lost):
-            counts["unacknowledged"] = len(self.lost) - lost_acknowledged
+        lost, maybe_late = self._missing_elements()
+        lost_acknowledged = sum(map(self._is_acknowledged, lost))
+        counts = {"elements": len(self.required_since_ns), "lost": lost_acknowledged}
+        counts |= _staleness_counts(self.required_since_ns, self.reads)
+        if lost_acknowledged < len(lost):
+            counts["unacknowledged"] = len(lost) - lost_acknowledged
 
-        if self.lost:
-            return self._report_loss(lost_acknowledged, counts)
+        if lost:
+            return self._report_loss(list(lost), counts)
         if self.unread_nodes:
             return too_few_final_reads(self.recording, why_unread(self.unread_nodes), **counts)
-        if self.late:
-            element, read = next(iter(self.late.items()))
+        if maybe_late:
+            element, read = next(iter(maybe_late.items()))
             node = responder_name(read)
             why = f"The final read of {node} lacks {_element_text(element)}, whose add was not acknowledged."
             return still_settling(self.recording, f"{why} It may have been added after this read.", **counts)
-        return passed(f"Every final read has all elements: {len(self.known_ns)} compared with each.", **counts)
+        return passed(f"Every final read has all elements: {len(self.required_since_ns)} compared with each.", **counts)
 
-    def _report_loss(self, lost_acknowledged: int, counts: dict[str, int]) -> CheckResult:
+    def _missing_elements(self) -> _MissingElements:
+        missing = _MissingElements(lost={}, maybe_late={})
+        for read in self.finals:
+            for element in self.required_since_ns.keys() - _elements_of(read.result):
+                # An add without an answer must show only if another read had returned it before this one began.
+                if self._is_acknowledged(element) or self.required_since_ns[element] < read.invoked.time:
+                    missing.lost.setdefault(element, read)
+                else:
+                    missing.maybe_late.setdefault(element, read)
+        return missing
+
+    def _report_loss(self, lost: list[ElementKey], counts: dict[str, int]) -> CheckResult:
         """Report the lost elements. The example is the oldest one, if possible an acknowledged one."""
-        example = min(self.lost, key=lambda element: (not self._is_acknowledged(element), self.known_ns[element]))
-        reads_without_it = [read for read in self.finals if example not in _elements_of(read.result)]
-        why, evidence = _explain_loss(self.recording, self.adds[example], self.reads, reads_without_it)
+        acknowledged = [element for element in lost if self._is_acknowledged(element)]
+        example = min(acknowledged or lost, key=lambda element: self.required_since_ns[element])
+        add = self.add_by_element[example]
+        finals_without_it = [read for read in self.finals if example not in _elements_of(read.result)]
+        why, evidence = _explain_loss(self.recording, add, self.reads, finals_without_it)
 
-        noun = _element_noun(self.adds[example])
-        if lost_acknowledged == len(self.lost):
-            subject = f"{lost_acknowledged} of {count_text(len(self.known_ns), noun)}"
-        elif lost_acknowledged:
-            subject = count_text(lost_acknowledged, f"acknowledged {noun}")
+        noun = _element_noun(add)
+        if len(acknowledged) == len(lost):
+            subject = f"{len(acknowledged)} of {count_text(len(self.required_since_ns), noun)}"
+        elif acknowledged:
+            subject = count_text(len(acknowledged), f"acknowledged {noun}")
         else:
             subject = f"No acknowledged {noun}"
-        verb = "are" if lost_acknowledged > 1 else "is"
+        verb = "are" if len(acknowledged) > 1 else "is"
         finding = violated(f"{subject} {verb} missing from final reads. {why}", *evidence, **counts)
-        return overdue_in_final_read(self.recording, reads_without_it[-1], self.known_ns[example], finding)
+        return overdue_in_final_read(self.recording, finals_without_it[-1], self.required_since_ns[example], finding)
 
     def _is_acknowledged(self, element: ElementKey) -> bool:
-        return self.adds[element].outcome == "ok"
+        return self.add_by_element[element].outcome == "ok"
 
     def _without_unread(self, calls: list[Call]) -> list[Call]:
-        """Leave out the calls of unread nodes: what only they received may rightly be missing elsewhere."""
+        """Leave out the nodes that answered no final read: what only they received may be missing elsewhere."""
         return [call for call in calls if call.last.node not in self.unread_nodes]
+
+
+def _add_by_element(adds: list[Call]) -> dict[ElementKey, Call]:
+    """Return the last add of each element, if possible an acknowledged one."""
+    acknowledged_last = sorted(adds, key=lambda call: call.outcome == "ok")
+    return {_element_key(call.invoked.value): call for call in acknowledged_last}
 
 
 def _known_since_ns(adds: list[Call], reads: list[Call]) -> dict[ElementKey, int]:
@@ -188,17 +198,20 @@ def _known_since_ns(adds: list[Call], reads: list[Call]) -> dict[ElementKey, int
     return known_ns
 
 
+# For how long reads were stale.
+
+
 def _last_stale_reads_ns(known_since_ns: dict[ElementKey, int], reads: list[Call]) -> dict[ElementKey, int]:
     """Return when the last read began that lacked each element, although the element was known by then."""
     # Go through the reads in order of time. Each element moves from this stack to `expected` once it is known.
     not_yet_known = sorted(known_since_ns, key=lambda element: known_since_ns[element], reverse=True)
     expected: set[ElementKey] = set()
-    lacked_ns: dict[ElementKey, int] = {}
+    last_stale_read_ns: dict[ElementKey, int] = {}
     for read in sorted(reads, key=lambda read: read.invoked.time):
         while not_yet_known and known_since_ns[not_yet_known[-1]] < read.invoked.time:
             expected.add(not_yet_known.pop())
-        lacked_ns |= dict.fromkeys(expected - _elements_of(read.result), read.invoked.time)
-    return lacked_ns
+        last_stale_read_ns |= dict.fromkeys(expected - _elements_of(read.result), read.invoked.time)
+    return last_stale_read_ns
 
 
 def _staleness_counts(known_since_ns: dict[ElementKey, int], reads: list[Call]) -> dict[str, int]:
@@ -206,51 +219,51 @@ def _staleness_counts(known_since_ns: dict[ElementKey, int], reads: list[Call]) 
     if not known_since_ns:
         return {"stale": 0}
 
-    lacked_ns = _last_stale_reads_ns(known_since_ns, reads)
+    last_stale_read_ns = _last_stale_reads_ns(known_since_ns, reads)
     stable_ms = []
     for element, known_ns in known_since_ns.items():
-        last_lacked_ns = lacked_ns.get(element, known_ns)
-        stable_ms.append((last_lacked_ns - known_ns) // NS_PER_MS)
+        stale_until_ns = last_stale_read_ns.get(element, known_ns)
+        stable_ms.append((stale_until_ns - known_ns) // NS_PER_MS)
     stable_ms.sort()
 
-    counts = {"stale": len(lacked_ns)}
+    counts = {"stale": len(last_stale_read_ns)}
     for name, quantile in QUANTILES:
-        rank = min(int(quantile * len(stable_ms)), len(stable_ms) - 1)
-        counts[f"stable_ms_{name}"] = stable_ms[rank]
+        position = min(int(quantile * len(stable_ms)), len(stable_ms) - 1)
+        counts[f"stable_ms_{name}"] = stable_ms[position]
     return counts
 
 
+# The story of one lost element.
+
+
 def _explain_loss(
-    recording: Recording, add: Call, reads: list[Call], reads_without_it: list[Call]
+    recording: Recording, add: Call, reads: list[Call], finals_without_it: list[Call]
 ) -> tuple[str, list[Evidence]]:
-    """Return the reason and the evidence for one lost element.
-
-    `reads_without_it` are the final reads without it. A node that once had the element is preferred as the example.
-    """
-    element = f"{_element_noun(add)} {value_text(add.invoked.value)}"
+    """Return the reason and the evidence for one lost element: where it showed, and which final read lacks it."""
+    element_name = f"{_element_noun(add)} {value_text(add.invoked.value)}"
     reads_with_it = [read for read in reads if _element_key(add.invoked.value) in _elements_of(read.result)]
-    # By node, the answer that first showed that it had the element. Reversed, so that the earliest read wins.
-    first_seen = {read.last.node: read.last for read in reversed(reads_with_it)}
+    sighting_by_node = {read.last.node: read.last for read in reversed(reads_with_it)}  # The earliest read wins.
     if add.outcome == "ok":
-        first_seen[add.last.node] = add.last
-    read = next((read for read in reads_without_it if read.last.node in first_seen), reads_without_it[0])
+        sighting_by_node[add.last.node] = add.last
+        first_proof, verb = add, "acknowledged"
+    else:
+        first_proof, verb = min(reads_with_it, key=lambda read: read.last.time), "returned"
+    evidence = [operation_evidence(first_proof.last, f"{responder_name(first_proof)} {verb} {element_name}")]
 
-    # The witness is the first proof that the element existed.
-    witness = add if add.outcome == "ok" else min(reads_with_it, key=lambda call: call.last.time)
-    verb = "acknowledged" if witness is add else "returned"
-    evidence = [operation_evidence(witness.last, f"{responder_name(witness)} {verb} {element}")]
-
-    node = responder_name(read)
-    final_evidence = operation_evidence(read.last, f"{node} returned its final read without {element}")
-    sighting = first_seen.get(read.last.node)
+    # A node that once had the element makes the best example.
+    final_read = next((read for read in finals_without_it if read.last.node in sighting_by_node), finals_without_it[0])
+    node = responder_name(final_read)
+    absence = operation_evidence(final_read.last, f"{node} returned its final read without {element_name}")
+    sighting = sighting_by_node.get(final_read.last.node)
     if sighting is None:
-        return f"{node} never returned {element}.", [*evidence, final_evidence]
-    if sighting is not witness.last:
-        evidence.append(operation_evidence(sighting, f"{node} returned {element}"))
-    evidence += [*_crash_evidence(recording, node, sighting.time), final_evidence]
+        return f"{node} never returned {element_name}.", [*evidence, absence]
+
+    if sighting is not first_proof.last:
+        evidence.append(operation_evidence(sighting, f"{node} returned {element_name}"))
+    evidence += [*_crash_evidence(recording, node, sighting.time), absence]
     if add.outcome != "ok":
-        return f"Dirty read: {element} was read, but never acknowledged, and later undone.", evidence
-    return f"{node} lost {element}.", evidence
+        return f"Dirty read: {element_name} was read, but never acknowledged, and later undone.", evidence
+    return f"{node} lost {element_name}.", evidence
 
 
 def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evidence]:

@@ -72,7 +72,7 @@ class OrdersSettled:
             reads = ", ".join(f"{read.invoked.f} of {read.invoked.node}" for read in failed)
             return too_few_final_reads(recording, f"Some final reads did not succeed: {reads}.")
         state = _FinalState(recording)
-        finding = most_severe([*_find_refused_in_stock(recording), *state.disagreements()])
+        finding = most_severe([*_find_needless_refusals(recording), *state.disagreements()])
         return finding or passed(
             "All parts agree on every order.", orders=len(state.listed_orders), sold=len(_final_sales(recording))
         )
@@ -171,11 +171,11 @@ def _unlisted_orders(orders: list[Call], books: list[Call]) -> list[Call]:
     return [order for order in orders if (order.result["number"], order.result["item"]) not in listed]
 
 
-def _report_lost_orders(lost: list[Call], acknowledged: int, book: Call) -> CheckResult:
+def _report_lost_orders(lost: list[Call], acknowledged_count: int, book: Call) -> CheckResult:
     answer = lost[0].last
     number = lost[0].result["number"]
     return violated(
-        f"{len(lost)} of {acknowledged} acknowledged orders are lost, first order {number}.",
+        f"{len(lost)} of {acknowledged_count} acknowledged orders are lost, first order {number}.",
         operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
         operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
         lost=len(lost),
@@ -199,9 +199,9 @@ class _FinalState:
         self.recording = recording
         self.books = successful_calls(recording, "books", final=True)
         self.listed_orders = {number for book in self.books for number in _statuses_in(book)}
-        self.sold = {sale.order: sale.read for sale in _final_sales(recording)}
+        self.sale_reads = {sale.order: sale.read for sale in _final_sales(recording)}
         """For each sold order, the final read that lists the sale."""
-        self.charged = {charge.order: charge.read for charge in _final_charges(recording)}
+        self.charge_reads = {charge.order: charge.read for charge in _final_charges(recording)}
         """For each paid order, the final read that lists the charge."""
         self.placed_ns = {call.invoked.value["number"]: call.invoked.time for call in calls_of(recording, "order")}
 
@@ -211,7 +211,7 @@ class _FinalState:
             for number, status in _statuses_in(book).items():
                 yield from self._find_wrong_status(book, number, status)
             yield from self._find_missing_orders(book)
-        for number, read in sorted((self.charged | self.sold).items()):
+        for number, read in sorted((self.charge_reads | self.sale_reads).items()):
             if number not in self.listed_orders:
                 evidence = operation_evidence(read, f"order {number} was sold or charged")
                 yield violated(f"Order {number} was sold or charged, but no storefront lists it.", evidence)
@@ -221,7 +221,7 @@ class _FinalState:
         listing = operation_evidence(book.last, f"{book.last.node} listed order {number} as {status}")
         if status not in ("filled", "refused"):
             yield self._overdue(book, number, f"At the end, order {number} is still {status}.", listing)
-        for verb, reads in (("sold", self.sold), ("charged", self.charged)):
+        for verb, reads in (("sold", self.sale_reads), ("charged", self.charge_reads)):
             if status == "filled" and number not in reads:
                 yield self._overdue(book, number, f"Order {number} is filled, but was not {verb}.", listing)
             if status == "refused" and number in reads:
@@ -242,24 +242,25 @@ class _FinalState:
         return overdue_in_final_read(self.recording, book, self.placed_ns.get(number, 0), violated(why, evidence))
 
 
-def _find_refused_in_stock(recording: Recording) -> Iterator[CheckResult]:
+def _find_needless_refusals(recording: Recording) -> Iterator[CheckResult]:
     """Find orders that were refused while a stock still had the item."""
-    items = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
+    item_by_order = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
     refusals = [event for event in events_of(recording, Settled) if event.status == "refused"]
     all_levels = stock_levels(recording)
-    sold_out_ns = {key: _sold_out_ns(levels) for key, levels in all_levels.items()}
+    sold_out_ns = {stock_and_item: _sold_out_ns(levels) for stock_and_item, levels in all_levels.items()}
     for refusal, (stock, item) in product(refusals, all_levels):
-        if item != items.get(refusal.order) or sold_out_ns[stock, item] <= refusal.time:
+        if item != item_by_order.get(refusal.order) or sold_out_ns[stock, item] <= refusal.time:
             continue
-        # This stock was not sold out yet. Its last level before the refusal says how many units it still had.
-        earlier = [level.event for level in all_levels[stock, item] if level.event.time <= refusal.time]
-        if earlier:
-            units = count_text(earlier[-1].left, "unit")
-            yield violated(
-                f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
-                event_evidence(earlier[-1], f"had {units}"),
-                event_evidence(refusal, f"refused order {refusal.order}"),
-            )
+        earlier_reports = [level.event for level in all_levels[stock, item] if level.event.time <= refusal.time]
+        if not earlier_reports:
+            continue
+        last_report = earlier_reports[-1]
+        units = count_text(last_report.left, "unit")
+        yield violated(
+            f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
+            event_evidence(last_report, f"had {units}"),
+            event_evidence(refusal, f"refused order {refusal.order}"),
+        )
 
 
 def _sold_out_ns(levels: list[StockLevel]) -> int:

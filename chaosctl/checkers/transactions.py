@@ -40,7 +40,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import Transaction, branches_of, settled_by_ns, transactions_of, transfer_id_of
 from chaosctl.units import NS_PER_S
 from chaosctl.verdict.advice import still_settling, too_few_operations
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, Verdict, overdue, passed, untested, violated
 
 
 class AtomicCommit:
@@ -54,9 +54,9 @@ class AtomicCommit:
 
     def judge(self, recording: Recording) -> CheckResult:
         transactions = transactions_of(recording).values()
-        damaged_nodes = nodes_with_disk_loss(recording)
+        disk_loss_nodes = nodes_with_disk_loss(recording)
         for transaction in transactions:
-            if violation := _find_mixed_outcome(transaction) or _find_reversed_decision(transaction, damaged_nodes):
+            if violation := _find_mixed_outcome(transaction) or _find_reversed_decision(transaction, disk_loss_nodes):
                 return violation
 
         committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
@@ -74,26 +74,13 @@ class SingleEffect:
     needs: ClassVar[tuple[str, ...]] = ("events:committed",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        commit_count = 0
-        inconclusive = None  # A finding that a lost disk can explain. It is the result only if no violation follows.
-        for branch in branches_of(recording):
-            commits = branch.events_of_type(Committed)
-            commit_count += len(commits)
-            if len(commits) > 1:
-                why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
-                if branch.node not in nodes_with_disk_loss(recording):
-                    return violated(why, *map(_step_evidence, commits[:2]))
-                inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
+        commit_count = sum(len(branch.events_of_type(Committed)) for branch in branches_of(recording))
         if not commit_count:
             return too_few_operations(recording, "No transaction was committed.")
-
-        # A node may apply a transaction again without a second event. So add up each node's commits, and compare the
-        # sums with its final balances. `included` is None if they differ, and `is_certain` says that no commit came
-        # after the balances were read.
-        for replay in replays_of(recording):
-            if replay.included is None and replay.is_certain:
-                return _report_unexplained_balances(replay)
-        return inconclusive or passed("No transaction was committed twice on one node.", commits=commit_count)
+        finding = _find_second_commit(recording)
+        if finding is None or finding.valid is Verdict.UNKNOWN:
+            finding = _find_unexplained_balances(recording) or finding  # A certain violation comes first.
+        return finding or passed("No transaction was committed twice on one node.", commits=commit_count)
 
 
 class NothingInDoubt:
@@ -148,31 +135,33 @@ class HeuristicsTold:
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        decisions = {(event.node, event.gid): event for event in events_of(recording, HeuristicDecision)}
-        # With `HeuristicMixed`, a participant reports that its decision differed from the coordinator's.
-        reports = {(event.node, event.gid): event for event in events_of(recording, HeuristicMixed)}
-        wrong_decisions = {
-            branch: event
-            for branch, event in decisions.items()
+        heuristics = {(event.node, event.gid): event for event in events_of(recording, HeuristicDecision)}
+        damage_reports = {(event.node, event.gid): event for event in events_of(recording, HeuristicMixed)}
+        wrong_heuristics = {
+            node_and_gid: event
+            for node_and_gid, event in heuristics.items()
             if event.decision != _coordinator_decision(recording, event.gid)
         }
-        counts = {"heuristic": len(decisions), "mixed": len(wrong_decisions), "told": len(reports)}
+        counts = {"heuristic": len(heuristics), "mixed": len(wrong_heuristics), "told": len(damage_reports)}
 
-        for branch, report in reports.items():
-            if branch not in wrong_decisions:
+        for node_and_gid, report in damage_reports.items():
+            if node_and_gid not in wrong_heuristics:
                 text = f"reported damage to {report.gid}"
                 why = f"{report.node} {text}, but its decision was right."
                 return untested_if_disk_lost(recording, violated(why, event_evidence(report, text), **counts))
 
-        for branch, event in wrong_decisions.items():
-            if branch not in reports and event.time <= settled_by_ns(recording):
+        for node_and_gid, event in wrong_heuristics.items():
+            if node_and_gid not in damage_reports and event.time <= settled_by_ns(recording):
                 text = f"decided {event.decision} on {event.gid}"
                 why = f"{event.node} {text}. This was wrong, and it never reported that."
                 evidence = event_evidence(event, text)
                 finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
                 return untested_if_disk_lost(recording, finding)
-        why = "Nodes reported every wrong heuristic decision." if decisions else "No node decided heuristically."
+        why = "Nodes reported every wrong heuristic decision." if heuristics else "No node decided heuristically."
         return passed(why, **counts)
+
+
+# Atomicity.
 
 
 def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
@@ -194,12 +183,12 @@ def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
     return violated(why, _step_evidence(commit), _step_evidence(objection))
 
 
-def _find_reversed_decision(transaction: Transaction, damaged_nodes: set[str]) -> CheckResult | None:
+def _find_reversed_decision(transaction: Transaction, disk_loss_nodes: set[str]) -> CheckResult | None:
     """Find a node that changed its decision, unless its disk lost data and with it perhaps the first decision."""
     first_decisions: dict[str, Decided] = {}
     for later in sorted(transaction.decisions, key=attrgetter("time")):
         first = first_decisions.setdefault(later.node, later)
-        if later.decision != first.decision and later.node not in damaged_nodes:
+        if later.decision != first.decision and later.node not in disk_loss_nodes:
             why = f"{later.node} decided {first.decision} on {transaction.gid}, and then {later.decision}."
             return violated(why, *(event_evidence(event, f"decided {event.decision}") for event in (first, later)))
     return None
@@ -236,8 +225,32 @@ def _report_partial_commit(recording: Recording, transaction: Transaction, missi
     return overdue(why, *evidence, since_ns=first.time, waits_for=recording.info.nodes)
 
 
+# Transactions that took effect twice.
+
+
+def _find_second_commit(recording: Recording) -> CheckResult | None:
+    """Find a branch with two commits. The result is unknown if all such branches are on disks that lost data."""
+    inconclusive = None
+    for branch in branches_of(recording):
+        commits = branch.events_of_type(Committed)
+        if len(commits) > 1:
+            why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
+            if branch.node not in nodes_with_disk_loss(recording):
+                return violated(why, *map(_step_evidence, commits[:2]))
+            inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
+    return inconclusive
+
+
+def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
+    """Find a node whose commits do not add up to its final balances: it may have applied one twice without an event."""
+    for replay in replays_of(recording):
+        fits_balances = replay.included is not None
+        if not fits_balances and replay.is_certain:  # Certain: no commit came after the balances were read.
+            return _report_unexplained_balances(replay)
+    return None
+
+
 def _report_unexplained_balances(replay: Replay) -> CheckResult:
-    """Report a node whose final balances differ from the sum of its commits."""
     actual = replay.audit.balances
     expected = replay.expected
     account = min(account for account in actual | expected if actual.get(account) != expected.get(account))
@@ -248,6 +261,9 @@ def _report_unexplained_balances(replay: Replay) -> CheckResult:
         Evidence(f"{account} has {actual.get(account)}, and its commits make it {expected.get(account)}"),
         *map(_step_evidence, related[-MAX_EXAMPLES:]),
     )
+
+
+# Heuristic decisions.
 
 
 def _coordinator_decision(recording: Recording, gid: str) -> Literal["commit", "abort"]:

@@ -12,7 +12,7 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
-from chaosctl.cli.histories import check_history, show_history
+from chaosctl.cli.histories import check_history
 from chaosctl.cli.history_inference import HistoryOptions
 from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json
@@ -25,7 +25,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.run_lookup import find_runs
 from chaosctl.history.stored_run import StoredRun, read_run
 from chaosctl.reports.drawing import drawing_of
-from chaosctl.reports.history_text import CheckedHistory
+from chaosctl.reports.history_text import CheckedHistory, text_of
 from chaosctl.verdict.decide import judge
 
 NEWEST_RUN = ""
@@ -78,7 +78,11 @@ def check(
     history_files = [name for name in names if _is_history(Path(name))]
     run_names = [name for name in names if name not in history_files]
     options = HistoryOptions(
-        model=model, checks=checks or (), initial=initial, keyed=keyed, null_is_unknown=null_is_unknown
+        data_type=model or None,
+        checks=checks or (),
+        initial_json=initial or None,
+        keyed=keyed,
+        null_is_unknown=null_is_unknown,
     )
     if run_names:
         _reject_history_options(options)
@@ -108,7 +112,7 @@ class _CheckOutput:
         self._errors: list[Diagnostic] = []
 
     def add_history(self, history: CheckedHistory) -> None:
-        show_history(history, as_json=self._as_json)
+        _print_history(history, as_json=self._as_json)
         self._exit_codes += [EXIT_CODE_BY_VERDICT[result.valid] for result in history.checks.values()]
         self._draw_first_counterexample(history.recording, history.checks)
 
@@ -160,7 +164,7 @@ def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
     names = [] if name == NEWEST_RUN else [name]
     run = _reevaluate(find_runs(names, results)[0])
     if write:
-        _save_findings(run)
+        _save_verdict_and_metrics(run)
     return run
 
 
@@ -169,18 +173,18 @@ def _reevaluate(folder: Path) -> StoredRun:
     """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
     from chaosctl.catalogue import pattern_of  # noqa: PLC0415 - slow to import.
     from chaosctl.metrics import measure_all  # noqa: PLC0415 - slow to import.
-    from chaosctl.runner.plan import check_names  # noqa: PLC0415 - slow to import.
+    from chaosctl.runner.plan import select_checks  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
     run = read_run(folder)
     experiment = recorded_experiment(run)
     pattern = pattern_of(experiment)
     metrics = measure_all(run.recording, experiment.own_metrics)
-    verdict = judge(run.recording, experiment.expect, check_names(experiment, pattern), metrics)
+    verdict = judge(run.recording, experiment.expect, select_checks(experiment, pattern), metrics)
     return replace(run, verdict=verdict, metrics=metrics)
 
 
-def _save_findings(run: StoredRun) -> None:
+def _save_verdict_and_metrics(run: StoredRun) -> None:
     assert run.metrics is not None, "the run was just measured"
     write_json(run.folder / METRICS_FILE, run.metrics.as_json())
     write_json(run.folder / VERDICT_FILE, run.verdict)
@@ -193,6 +197,22 @@ def _print_run(run: StoredRun, *, as_json: bool) -> None:
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
     else:
         terminal.render(run, terminal.standard_console())
+
+
+def _print_history(history: CheckedHistory, *, as_json: bool) -> None:
+    if not as_json:
+        for line in text_of(history):
+            typer.echo(line)
+        return
+    document = {
+        "history": history.path,
+        "format": history.format,
+        "model": history.model,
+        "rows": len(history.recording.operations),
+        "notes": history.notes,
+        "checks": msgspec.to_builtins(history.checks),
+    }
+    print_json(document)
 
 
 def _write_drawing(drawing: str | None, file: Path) -> None:

@@ -29,11 +29,10 @@ from chaosctl.history.folder import write_json
 from chaosctl.history.search_documents import CompareDocument
 from chaosctl.metrics import METRICS
 from chaosctl.reports import compare_text, github
-from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, simulate_job
-from chaosctl.search.compare import compare as run_comparison
-from chaosctl.search.compare_document import as_document, describe_regressions, exit_code
+from chaosctl.search.compare import Column, Comparison, create_folder, fill_columns, keep_worst_runs, simulate_job
+from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
+from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.variants import Variant, list_variants
 from chaosctl.user_code import is_user_file
@@ -97,7 +96,7 @@ def compare(
     loaded_experiments = [load_file(find_experiment(name), catalogue()) for name in experiments]
     program_key = "system.service.start" if loaded_experiments[0].system.service else "system.command"
     broken_names = broken.split(",") if broken else []
-    variants = list_variants(experiments, broken_names, vary or [], commands or [], program=program_key)
+    variants = list_variants(experiments, broken_names, vary or [], commands or [], program_key=program_key)
 
     is_simulated = all(map(_can_simulate, loaded_experiments)) if simulate is None else simulate
     if dask is not None and not is_simulated:
@@ -113,13 +112,13 @@ def compare(
     if commands:
         regressions = describe_regressions(document)
         _print_regressions(regressions)
-        document["exit_code"] = int(exit_code(document, regressions))
+        document["exit_code"] = int(exit_code_of_regressions(document, regressions))
     _save_results(document, folder, metrics)
 
     if as_json:
         print_json(document)
     elif as_markdown:
-        typer.echo(render_markdown(document, metrics, details=details))
+        typer.echo(compare_text.render_markdown(document, metrics, details=details))
     else:
         _print_table(document, metrics, details=details)
         typer.echo(str(folder))
@@ -180,25 +179,27 @@ def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simu
 
 
 def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Path:
-    """Run every column with every seed, and return the results folder."""
-    folder = new_folder(comparison, results)
+    """Run every column with every seed, and return the folder that was created for the comparison."""
+    folder = create_folder(comparison, results)
     is_simulated = comparison.runtime == "simulation"
-    run = simulation_pool(simulate_job, dask).run if is_simulated else on_processes(comparison, folder)
+    run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
     total = len(comparison.columns) * len(comparison.seeds)
     with interruptible(), ProgressLine() as line:
-        run_comparison(comparison, run, lambda state: line.show(f"compare: {state.finished_count:,} of {total:,} runs"))
+        fill_columns(
+            comparison, run_jobs, lambda state: line.show(f"compare: {state.finished_count:,} of {total:,} runs")
+        )
     return folder
 
 
 def _save_results(document: CompareDocument, folder: Path, metrics: Sequence[str]) -> None:
     write_json(folder / "compare.json", document)
-    table = render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
+    table = compare_text.render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
 
 
 def _print_table(document: CompareDocument, metrics: Sequence[str], *, details: bool) -> None:
     width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-    typer.echo(render(document, stdout_symbols(), width, metrics, details=details))
+    typer.echo(compare_text.render(document, stdout_symbols(), width, metrics, details=details))
 
 
 def _write_html(comparison: Comparison, document: CompareDocument, folder: Path, metrics: list[str]) -> None:
@@ -206,6 +207,6 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path,
     from chaosctl.reports.html.compare_page import compare_page  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
-    examples = {} if comparison.is_interrupted else keep_examples(comparison, folder)
-    pages_by_column = {column: write_run_page(run, folder) for column, run in examples.items()}
+    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder)
+    pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
     write_page(folder / "compare.html", compare_page(document, metrics, pages_by_column))

@@ -105,13 +105,13 @@ def catalogue_entries(kind: str) -> list[Entry]:
     """Return all entries of a kind, such as "faults"."""
     names = catalogue()
     entries_by_kind: dict[str, Iterable[Entry]] = {  # `map` is lazy: only the requested kind is imported.
-        "experiments": map(_experiment_entry, library.names()),
+        "experiments": map(_experiment_entry, library.experiment_names()),
         "patterns": map(_pattern_entry, names.patterns),
         "systems": map(_system_entry, names.systems),
         "workloads": map(_workload_entry, names.workloads),
         "faults": map(_fault_entry, names.faults),
         "checks": map(_check_entry, names.checks),
-        "metrics": map(_metric_entry, names.metrics()),
+        "metrics": map(_metric_entry, names.dimensions_by_metric()),
     }
     return list(entries_by_kind[kind])
 
@@ -128,7 +128,7 @@ def with_details(entry: Entry) -> Entry:
 
 def _example_command(fault_kind: str) -> str:
     """Return a command that shows a built-in experiment with this fault, or "" if there is none."""
-    for experiment in library.names():
+    for experiment in library.experiment_names():
         if any(fault["kind"] == fault_kind for fault in _read_experiment(experiment).get("faults", ())):
             return f"chaosctl validate {experiment}"
     return ""
@@ -224,7 +224,7 @@ def _experiment_entry(name: str) -> ExperimentEntry:
 
 
 def _read_experiment(name: str) -> dict[str, Any]:
-    return tomli.loads((library.folder() / f"{name}.toml").read_text(encoding="utf-8"))
+    return tomli.loads((library.experiments_folder() / f"{name}.toml").read_text(encoding="utf-8"))
 
 
 def _options_of(options: type[msgspec.Struct]) -> dict[str, Option]:

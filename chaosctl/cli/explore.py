@@ -25,7 +25,8 @@ from chaosctl.experiment.load import load_file
 from chaosctl.history.folder import HTML_REPORT_FILE, safe_join, safe_name
 from chaosctl.history.stored_run import read_run
 from chaosctl.reports import explore_text
-from chaosctl.search.application.explore import ApplicationFile, explore_application
+from chaosctl.search.application.confirmation import ApplicationFile
+from chaosctl.search.application.explore import explore_application
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.explore import ExploreOptions, as_document, write_files
 from chaosctl.search.explore import explore as explore_schedules

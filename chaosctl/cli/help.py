@@ -99,7 +99,7 @@ class LazyCommandGroup(TyperGroup):
         entry = COMMANDS[cmd_name]
         function = load(f"chaosctl.cli.{entry.function}")
         # We convert errors before Typer sees them. It would exit with 1 on EPIPE or EOF, but 1 means a regression.
-        with_error_messages = converting_errors(but=(typer.Exit, typer.Abort))
+        with_error_messages = converting_errors(let_through=(typer.Exit, typer.Abort))
 
         # Typer builds commands only from applications, so we wrap the function in one.
         single_command_app = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)

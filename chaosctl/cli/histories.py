@@ -12,31 +12,33 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-import typer
 
 from chaosctl.checkers import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.checkers.evidence import value_text
 from chaosctl.checkers.linearizability.models import Mutex, ReentrantMutex, Register
 from chaosctl.checkers.objects import split_by_key
+from chaosctl.cli.data_types import BANK_CHECKS, DATA_TYPES, FALLBACK_CHECKS, HISTORY_CHECKS
 from chaosctl.cli.history_inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
-from chaosctl.cli.history_kinds import BANK_CHECKS, FALLBACK_CHECKS, HISTORY_CHECKS, HISTORY_KINDS
-from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.history.balances import opening_balances
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.importing import import_history
-from chaosctl.reports.history_text import CheckedHistory, text_of
+from chaosctl.history.recording import Recording
+from chaosctl.reports.history_text import CheckedHistory
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult, Verdict
+
+CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
+"""The checks that take a model. They get the whole history, even if it has many keys."""
 
 
 def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
     """Import a history and run its checks. Raises BadInput if the file or the options are invalid."""
     for name in options.checks:
         _require_known("check", name, HISTORY_CHECKS)
-    if options.model:
-        _require_known("model", options.model, HISTORY_KINDS)
+    if options.data_type is not None:
+        _require_known("model", options.data_type, DATA_TYPES)
 
     imported = import_history(path)
     history = prepare_history(path, imported, options)
@@ -45,92 +47,59 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
     else:
         results = _run_default_checks(history)
 
-    notes = list(history.notes)
-    if history.assumptions:
-        notes.append(f"Assumed: {'; '.join(history.assumptions)}.")
-    if any(result.valid == Verdict.FAIL for result in results.values()):
-        notes += _failure_hints(history)
     return CheckedHistory(
         path=str(path),
         format=imported.format,
-        model=history.kind,
+        model=history.data_type,
         has_times=imported.has_times,
         recording=history.recording,
         checks=results,
-        notes=notes,
+        notes=_notes(history, results),
     )
 
 
-def show_history(history: CheckedHistory, *, as_json: bool) -> None:
-    """Print the verdicts on a history."""
-    if not as_json:
-        for line in text_of(history):
-            typer.echo(line)
-        return
-    document = {
-        "history": history.path,
-        "format": history.format,
-        "model": history.model,
-        "rows": len(history.recording.operations),
-        "notes": history.notes,
-        "checks": msgspec.to_builtins(history.checks),
-    }
-    print_json(document)
+def _require_known(option: str, name: str, valid_names: Collection[str]) -> None:
+    if name not in valid_names:
+        raise BadInput(f"--{option}: {unknown_name_text(option, name, tuple(valid_names))}")
+
+
+# Running the checks.
 
 
 def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
-    """Run the strongest checks for the history's kind, which is its data type. If none passes, add a weaker one.
+    """Run the strongest checks for the history's data type. If none passes, add a weaker one.
 
     A set that is not linearizable, for example, may still keep every element, and its authors may promise no more.
     """
     results = {name: _run_check(name, history) for name in _default_checks(history)}
-    fallback = FALLBACK_CHECKS.get(history.kind)
+    fallback = FALLBACK_CHECKS.get(history.data_type)
     if fallback and not any(result.valid == Verdict.PASS for result in results.values()):
         results[fallback] = _run_check(fallback, history)
     return results
 
 
 def _default_checks(history: PreparedHistory) -> tuple[str, ...]:
-    """Return the default checks of the history's kind.
-
-    A bank also gets "ack-truth", which compares the balances with the answers to transfers. That needs the opening
-    balances, and at least one transfer with a known outcome ("info" means unknown).
-    """
-    calls = calls_of(history.recording)
-    has_answered_transfer = any(call.invoked.f == "transfer" and call.outcome != "info" for call in calls)
-    if history.kind == "bank" and opening_balances(history.recording) and has_answered_transfer:
+    if history.data_type == "bank" and _can_check_transfers(history.recording):
         return BANK_CHECKS
-    return HISTORY_KINDS[history.kind].default_checks
+    return DATA_TYPES[history.data_type].default_checks
 
 
-def _failure_hints(history: PreparedHistory) -> list[str]:
-    """Suggest options for failures that may come from a wrong assumption and not from a bug."""
-    notes = []
-    if history.unwritten_values and isinstance(history.model, Register):
-        values = values_by_key_text(history.unwritten_values)
-        notes.append(f"No client wrote {values}. If it existed before the test, use --initial.")
-
-    is_reentrant = isinstance(history.model, ReentrantMutex)
-    if isinstance(history.model, Mutex) and not is_reentrant and _is_reacquired(calls_of(history.recording)):
-        notes.append("An owner acquired the lock again. If the lock allows this, use --model reentrant-mutex.")
-    return notes
+def _can_check_transfers(recording: Recording) -> bool:
+    """Return whether "ack-truth" has what it compares: the opening balances, and a transfer with a known outcome."""
+    transfers = [call for call in calls_of(recording) if call.invoked.f == "transfer"]
+    has_known_outcome = any(transfer.outcome != "info" for transfer in transfers)
+    return has_known_outcome and bool(opening_balances(recording))
 
 
 def _run_check(name: str, history: PreparedHistory) -> CheckResult:
-    """Run one check.
+    """Run one check on the history, or on each of its keys if the check knows only a single object."""
+    if name in CHECKS_WITH_MODEL:
+        return judge_check(name, history.recording, history.model)
+    if not history.is_keyed or history.model is None:
+        return judge_check(name, history.recording)
 
-    A keyed history contains many independent objects, one per key. The checks that take a model get the whole history.
-    The others expect a single object, so we run them once per key, and the worst result counts.
-    """
-    recording = history.recording
-    model = history.model
-    takes_model = name in (*OBJECT_CHECKS, *QUEUE_CHECKS)
-    if takes_model:
-        return judge_check(name, recording, model)
-    if not history.is_keyed or model is None:
-        return judge_check(name, recording)
-    result_by_key = {key: judge_check(name, part) for key, part in split_by_key(recording, model).items()}
-    return _worst_of_keys(result_by_key)
+    recording_by_key = split_by_key(history.recording, history.model)
+    return _worst_of_keys({key: judge_check(name, recording) for key, recording in recording_by_key.items()})
 
 
 def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
@@ -144,7 +113,33 @@ def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     return msgspec.structs.replace(result, why=why)
 
 
-def _is_reacquired(calls: list[Call]) -> bool:
+# Notes for the user.
+
+
+def _notes(history: PreparedHistory, results: dict[str, CheckResult]) -> list[str]:
+    """Return sentences on how the file was read, what was assumed, and which assumptions may explain a failure."""
+    notes = list(history.notes)
+    if history.assumptions:
+        notes.append(f"Assumed: {'; '.join(history.assumptions)}.")
+    if any(result.valid == Verdict.FAIL for result in results.values()):
+        notes += _failure_hints(history)
+    return notes
+
+
+def _failure_hints(history: PreparedHistory) -> list[str]:
+    """Suggest options for failures that may come from a wrong assumption and not from a bug."""
+    hints = []
+    if history.unwritten_values and isinstance(history.model, Register):
+        values = values_by_key_text(history.unwritten_values)
+        hints.append(f"No client wrote {values}. If it existed before the test, use --initial.")
+
+    forbids_reentry = isinstance(history.model, Mutex) and not isinstance(history.model, ReentrantMutex)
+    if forbids_reentry and _has_reacquired_lock(calls_of(history.recording)):
+        hints.append("An owner acquired the lock again. If the lock allows this, use --model reentrant-mutex.")
+    return hints
+
+
+def _has_reacquired_lock(calls: list[Call]) -> bool:
     """Return whether a process acquired a lock twice without a release in between."""
     holders: set[int] = set()
     for call in calls:
@@ -158,8 +153,3 @@ def _is_reacquired(calls: list[Call]) -> bool:
         else:
             holders.add(process)
     return False
-
-
-def _require_known(option: str, name: str, valid_names: Collection[str]) -> None:
-    if name not in valid_names:
-        raise BadInput(f"--{option}: {unknown_name_text(option, name, tuple(valid_names))}")

@@ -3,9 +3,6 @@
 chaosctl guesses them from the operations, and records each guess together with the option that overrides it. A history
 of `write [1, 5]` and `read [1, 5]` gives "the model is register (change with --model)" and "each value is [key, value]
 (change with --no-keyed)".
-
-The *kind* of a history is the name that --model takes, such as "register" or "bank". Some kinds have a *model*, the
-sequential specification of one object. A *keyed* history has many independent objects, and each value is [key, value].
 """
 
 import json
@@ -23,7 +20,7 @@ from chaosctl.checkers.linearizability.lock_owners import with_owners
 from chaosctl.checkers.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.checkers.model_choice import fits_model
 from chaosctl.checkers.objects import arguments_look_keyed, has_keys, values_name_mutexes
-from chaosctl.cli.history_kinds import OBJECT_MODELS, TRANSACTION_KINDS, choose_kind
+from chaosctl.cli.data_types import OBJECT_MODELS, TRANSACTION_TYPES, choose_data_type
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.importing import ImportedHistory
@@ -37,11 +34,11 @@ MAX_LISTED_KEYS = 3
 class HistoryOptions:
     """The options of `chaosctl check` for histories. Unset ones are inferred from the operations."""
 
-    model: str = ""
-    """The value of --model, which names a kind."""
+    data_type: str | None = None
+    """The value of --model, such as "register" or "bank"."""
     checks: Sequence[str] = ()
-    initial: str = ""
-    """JSON: one value for all keys, or an object with a value per key."""
+    initial_json: str | None = None
+    """One value for all keys, or an object with a value per key."""
     keyed: bool | None = None
     null_is_unknown: bool = False
     """Ignore reads that returned null. By default, such a read claims that nothing was written yet."""
@@ -52,9 +49,11 @@ class PreparedHistory:
     """A recording in the form that its checks expect, with what was inferred about it."""
 
     recording: Recording
-    kind: str
+    data_type: str
     model: Model | None
+    """The sequential specification of one object. Some data types, such as "bank", have none."""
     is_keyed: bool
+    """Whether there are many independent objects, and each value is [key, value]."""
     notes: list[str]
     """Sentences for the user about how the file was read."""
     assumptions: list[str]
@@ -64,29 +63,30 @@ class PreparedHistory:
 
 
 def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptions) -> PreparedHistory:
-    """Determine the model, keys and initial values, and convert the history to the form that its checks expect."""
+    """Determine the data type, keys and initial values, and convert the history to the form that its checks expect."""
     recording = imported.recording
     notes = imported.notes
-    if options.model in ("", "set") and _are_inserts(calls_of(recording)):
+    if options.data_type in (None, "set") and _writes_add_to_set(calls_of(recording)):
         recording = _with_writes_as_adds(recording)
         notes.append("Reads return lists of written values, so each write counts as an added element.")
     calls = calls_of(recording)
 
-    kind = choose_kind(path, calls, options.model, options.checks)
-    model = OBJECT_MODELS[kind]() if kind in OBJECT_MODELS else None
-    assumptions = [] if options.model else [f"the model is {kind} (change with --model)"]
+    data_type = choose_data_type(path, calls, options.data_type, options.checks)
+    model = OBJECT_MODELS[data_type]() if data_type in OBJECT_MODELS else None
+    assumptions = [] if options.data_type else [f"the model is {data_type} (change with --model)"]
+
     if model is not None:
         model.keyed = options.keyed
         assumptions += _key_assumptions(calls, model)
-    _require_valid_keyed_option(path, calls, kind, model, options)
+    _require_valid_keyed_option(path, calls, data_type, model, options)
     if isinstance(model, OwnerAwareMutex):
         recording = with_owners(recording)
     is_keyed = model is not None and has_keys(calls, model)
 
-    history = PreparedHistory(recording, kind, model, is_keyed=is_keyed, notes=notes, assumptions=assumptions)
+    history = PreparedHistory(recording, data_type, model, is_keyed=is_keyed, notes=notes, assumptions=assumptions)
     recording.info = msgspec.structs.replace(recording.info, initial=imported.initial)
-    if options.initial:
-        recording.info = _with_initial_values(history, options.initial)
+    if options.initial_json:
+        recording.info = _with_initial_values(history, options.initial_json)
     else:
         _assume_initial_values(history, calls)
 
@@ -108,7 +108,7 @@ def values_by_key_text(values: dict[str, Any]) -> str:
 # Writes that add to a set.
 
 
-def _are_inserts(calls: list[Call]) -> bool:
+def _writes_add_to_set(calls: list[Call]) -> bool:
     """Return whether writes add elements to a list that reads return, as in Jepsen's comments test.
 
     In `write 1`, `write 2`, `read [1, 2]`, the names suggest a register. But no client wrote a list, so this is a set.
@@ -135,16 +135,16 @@ def _with_writes_as_adds(recording: Recording) -> Recording:
 
 
 def _require_valid_keyed_option(
-    path: Path, calls: list[Call], kind: str, model: Model | None, options: HistoryOptions
+    path: Path, calls: list[Call], data_type: str, model: Model | None, options: HistoryOptions
 ) -> None:
     """Raise BadInput if --keyed or --no-keyed contradicts the model or the values."""
     if options.keyed and not _can_be_keyed(model):
-        raise BadInput(f"--keyed: the values of model {kind} cannot be [key, value].")
+        raise BadInput(f"--keyed: the values of model {data_type} cannot be [key, value].")
     if options.keyed is None or model is None or _fits_keys(calls, model):
         return
     if options.keyed:
         raise BadInput(f"{path}: --keyed: not every value is [key, value].")
-    raise BadInput(f"{path}: --no-keyed: model {kind} has no lists.")
+    raise BadInput(f"{path}: --no-keyed: model {data_type} has no lists.")
 
 
 def _can_be_keyed(model: Model | None) -> bool:
@@ -183,11 +183,10 @@ def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
 def _assume_initial_values(history: PreparedHistory, calls: list[Call]) -> None:
     """Find the values that were read but never written. For transactions, assume that they existed at the start.
 
-    For other kinds we assume nothing, and only remember the values. If a check fails, they become a hint to use
-    --initial.
+    Otherwise we only remember them in `history`. If a check fails, they become a hint to use --initial.
     """
     history.unwritten_values = infer_initial_values(calls, keyed=history.is_keyed)
-    if not history.unwritten_values or history.kind not in (*TRANSACTION_KINDS, "multi-register"):
+    if not history.unwritten_values or history.data_type not in (*TRANSACTION_TYPES, "multi-register"):
         return
     recording = history.recording
     recording.info = msgspec.structs.replace(recording.info, initial_by_key=history.unwritten_values)
@@ -204,24 +203,26 @@ def _with_initial_values(history: PreparedHistory, initial_json: str) -> RunInfo
     except ValueError as error:
         raise BadInput(f"--initial: invalid JSON: {error}") from error
 
-    has_many_objects = history.is_keyed or history.kind in (*TRANSACTION_KINDS, "multi-register", "bank")
+    has_many_objects = history.is_keyed or history.data_type in (*TRANSACTION_TYPES, "multi-register", "bank")
     is_by_key = has_many_objects and isinstance(initial, dict)
     values = initial.values() if is_by_key else [initial]
     for value in values:
-        if not _is_valid_initial(history.kind, history.model, value):
-            raise BadInput(f"--initial: {value_text(value)} is not a valid initial value for model {history.kind}.")
+        if not _is_valid_initial(history.data_type, history.model, value):
+            raise BadInput(
+                f"--initial: {value_text(value)} is not a valid initial value for model {history.data_type}."
+            )
 
     if is_by_key:
         return msgspec.structs.replace(history.recording.info, initial_by_key=initial)
     return msgspec.structs.replace(history.recording.info, initial=initial)
 
 
-def _is_valid_initial(kind: str, model: Model | None, value: object) -> bool:
-    if kind in ("broadcast", "drained-queue", "list-append"):
+def _is_valid_initial(data_type: str, model: Model | None, value: object) -> bool:
+    if data_type in ("broadcast", "drained-queue", "list-append"):
         return isinstance(value, list)
-    if kind in ("unique-ids", "echo", "kafka"):
-        return False  # These kinds take no initial value.
-    if kind == "bank":
+    if data_type in ("unique-ids", "echo", "kafka"):
+        return False  # These data types take no initial value.
+    if data_type == "bank":
         return type(value) is int  # Not isinstance, which would accept true.
     return model is None or isinstance(model, MultiRegister) or model.accepts("read", value)
 

@@ -143,8 +143,8 @@ def _overview() -> list[str]:
     """Return the lines of the overview: a count and some examples per kind."""
     groups = patterns_by_group()
     lines = [
-        _overview_row(Kind.EXPERIMENTS, library.names(), f"Start with {FIRST_EXPERIMENT}, or with a topic:"),
-        *(f"  {topic.term:<21}{topic.first}" for topic in library.TOPICS),
+        _overview_row(Kind.EXPERIMENTS, library.experiment_names(), f"Start with {FIRST_EXPERIMENT}, or with a topic:"),
+        *(f"  {topic.term:<21}{topic.starting_experiment}" for topic in library.TOPICS),
         _overview_row(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
     ]
     for group, names in groups.items():

@@ -86,7 +86,7 @@ def _require_allowed_runtime(experiment: Experiment, path: Path, *, simulate: bo
 def _require_no_real_servers(plan: Plan, path: Path) -> None:
     """Raise BadInput if the plan needs a real database or broker, which a simulation cannot include."""
     if plan.server_kinds:
-        option = "backend" if plan.servers else "broker"
+        option = "backend" if plan.databases else "broker"
         kinds = " and ".join(plan.server_kinds)
         raise BadInput(
             f"{path}: system.options.{option}: {kinds} cannot be simulated. Use `chaosctl run` without --simulate, "

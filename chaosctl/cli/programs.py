@@ -6,8 +6,6 @@ runnable.
 An experiment names its programs in one of three ways. `system.command` is a node that speaks Maelstrom's protocol.
 `system.service` is one server, either the user's own or of a `kind` that chaosctl knows, such as etcd.
 `system.services` is an *application*: several named services, databases and brokers.
-
-Throughout, `path` is the experiment file and `key` is a place in it, such as "system.command". Errors begin with both.
 """
 
 import os
@@ -33,30 +31,30 @@ INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", "
 """The usual interpreter of a script, by file extension."""
 
 
-def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Experiment:
-    """Return the experiment with absolute paths for its programs. `path` is the experiment file.
+def resolve_programs(experiment: Experiment, toml_file: Path, *, simulate: bool) -> Experiment:
+    """Return the experiment, which was read from `toml_file`, with absolute paths for its programs.
 
     Raises BadInput if a program, an environment variable or a required Linux feature is missing.
     """
     if simulate:
-        raise BadInput(f"{path}: {_why_not_simulated(experiment.system, path)}")
+        raise BadInput(f"{toml_file}: {_why_not_simulated(experiment.system, toml_file)}")
     require_linux()
-    _require_variables(experiment, path)
+    _require_environment_variables(experiment, toml_file)
 
-    system = _resolve_system(experiment.system, path)
-    _require_system(experiment, path)
-    _require_servers(experiment, path)
-    _require_namespaces(experiment, path)
+    system = _resolve_system(experiment.system, toml_file)
+    _require_installed_system(experiment, toml_file)
+    _require_installed_servers(experiment, toml_file)
+    _check_namespaces(experiment, toml_file)
 
-    faults = [_resolve_fault(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
+    faults = [_resolve_fault(fault, toml_file, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
 
 
-def _why_not_simulated(system: SystemTable, path: Path) -> str:
+def _why_not_simulated(system: SystemTable, toml_file: Path) -> str:
     if system.services:
         return (
             "system.services: an application cannot be simulated. "
-            f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(path)}"
+            f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(toml_file)}"
         )
     advice = "Use `chaosctl run` without --simulate."
     if system.service:
@@ -67,29 +65,33 @@ def _why_not_simulated(system: SystemTable, path: Path) -> str:
 # What this machine must have.
 
 
-def _require_system(experiment: Experiment, path: Path) -> None:
+def _require_installed_system(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput if the system that `kind` names is not installed, or is too old for its options."""
     system = experiment.system
     if system.service and system.service.kind:
         system_class = load_system(system.service.kind)
         if install_command := system_class.install_command():
-            raise BadInput(f"{path}: system.service.kind: {system.subject} is not installed. Run: {install_command}")
+            raise BadInput(
+                f"{toml_file}: system.service.kind: {system.subject} is not installed. Run: {install_command}"
+            )
         if problem := system_class.why_too_old_for(system.service.options):
-            raise BadInput(f"{path}: system.service.options.{problem} Put the folder of a newer one first in PATH.")
+            raise BadInput(
+                f"{toml_file}: system.service.options.{problem} Put the folder of a newer one first in PATH."
+            )
 
 
-def _require_servers(experiment: Experiment, path: Path) -> None:
+def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput if a server of an application, or the driver with which chaosctl asks it, is not installed."""
     for name, kind in experiment.system.servers().items():
         from chaosctl.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
 
         if install_command := SERVERS[kind].install_command():
             raise BadInput(
-                f"{path}: system.services.{name}.kind: needs {kind} and its Python driver. Run: {install_command}"
+                f"{toml_file}: system.services.{name}.kind: needs {kind} and its Python driver. Run: {install_command}"
             )
 
 
-def _require_namespaces(experiment: Experiment, path: Path) -> None:
+def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput if the run needs Linux's network namespaces, and this machine forbids them.
 
     The transport "packets" gives each node a network of its own, so it cannot work without them. The transport
@@ -106,69 +108,71 @@ def _require_namespaces(experiment: Experiment, path: Path) -> None:
     if transport == "packets":
         # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
         setting = next(packet_settings(experiment), ("system", "service", "network"))
-        raise BadInput(f"{path}: {path_text(setting)}: needs a network for each node, but {reason}")
+        raise BadInput(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
     typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
 
 
-def _require_variables(experiment: Experiment, path: Path) -> None:
+def _require_environment_variables(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput for a `${NAME}` that the environment lacks."""
     for name in references(tables_with_secrets(as_written(experiment))):
         if name not in os.environ:
             closest = nearest_name(name, list(os.environ))
             advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
-            raise BadInput(f"{_location_of(name, path)}: the environment variable {name} is not set. {advice}")
+            raise BadInput(f"{_location_of(name, toml_file)}: the environment variable {name} is not set. {advice}")
 
 
-def _location_of(variable: str, path: Path) -> str:
+def _location_of(variable: str, toml_file: Path) -> str:
     """Return `file:line` of the first reference to a variable, or only the file if there is none in it."""
-    lines = path.read_text(encoding="utf-8", errors="replace").splitlines() if path.is_file() else []
+    lines = toml_file.read_text(encoding="utf-8", errors="replace").splitlines() if toml_file.is_file() else []
     for number, line in enumerate(lines, 1):
         if variable in references(line):
-            return f"{path}:{number}"
-    return str(path)
+            return f"{toml_file}:{number}"
+    return str(toml_file)
 
 
 # Making paths absolute.
 
 
-def _resolve_system(system: SystemTable, path: Path) -> SystemTable:
+def _resolve_system(system: SystemTable, toml_file: Path) -> SystemTable:
     changes: dict[str, object] = {}
     if system.command:
-        changes["command"] = _resolve_command(system.command, path, "system.command")
+        changes["command"] = _resolve_command(system.command, toml_file, "system.command")
     if system.services:
         changes["services"] = {
-            name: _resolve_service(service, path, f"system.services.{name}")
+            name: _resolve_service(service, toml_file, f"system.services.{name}")
             for name, service in system.services.items()
         }
     if system.service:
-        changes["service"] = _resolve_service(system.service, path, "system.service")
+        changes["service"] = _resolve_service(system.service, toml_file, "system.service")
     return system.model_copy(update=changes)
 
 
-def _resolve_service(service: ServiceTable, path: Path, key: str) -> ServiceTable:
+def _resolve_service(service: ServiceTable, toml_file: Path, key: str) -> ServiceTable:
     changes: dict[str, object] = {}
     if service.ca_file:
-        ca_file = str((path.parent / service.ca_file).absolute())
+        ca_file = str((toml_file.parent / service.ca_file).absolute())
         if not os.path.isfile(ca_file):
-            raise BadInput(f"{path}: {key}.ca_file: no such file: {ca_file}.")
+            raise BadInput(f"{toml_file}: {key}.ca_file: no such file: {ca_file}.")
         changes["ca_file"] = ca_file
-    changes |= _resolve_start(service, path, key)
+    changes |= _resolve_start(service, toml_file, key)
     return service.model_copy(update=changes)
 
 
-def _resolve_start(service: ServiceTable, path: Path, key: str) -> dict[str, object]:
+def _resolve_start(service: ServiceTable, toml_file: Path, key: str) -> dict[str, object]:
     """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
     if not service.start:
         return {}
     if service.folder == "{data}":  # The node's data folder does not exist before the run.
-        return {"start": _resolve_installed_command(service.start, path, f"{key}.start")}
+        return {"start": _resolve_installed_command(service.start, toml_file, f"{key}.start")}
 
-    base = path.parent if path.is_file() else Path()
+    base = toml_file.parent if toml_file.is_file() else Path()
     folder = (base / (service.folder or "")).absolute()
     if not os.path.isdir(folder):
-        raise BadInput(f"{path}: {key}.folder: no such folder: {folder}.")
+        raise BadInput(f"{toml_file}: {key}.folder: no such folder: {folder}.")
 
-    absolute_command = _resolve_installed_command(_with_absolute_paths(service.start, [folder]), path, f"{key}.start")
+    absolute_command = _resolve_installed_command(
+        _with_absolute_paths(service.start, [folder]), toml_file, f"{key}.start"
+    )
     # Keep the absolute paths only for the program and its script, and restore the other words as the user wrote them.
     # Otherwise `npm start` would break in a folder that happens to contain a file called start.
     first_argument = 2 if _script_of(absolute_command) else 1
@@ -176,28 +180,28 @@ def _resolve_start(service: ServiceTable, path: Path, key: str) -> dict[str, obj
     return {"start": start, "folder": str(folder)}
 
 
-def _resolve_fault(fault: FaultTable, path: Path, key: str) -> FaultTable:
+def _resolve_fault(fault: FaultTable, toml_file: Path, key: str) -> FaultTable:
     """Resolve the programs of a `command` fault. Other faults stay unchanged."""
     if fault.kind != "command":
         return fault
     changes = {}
     for name in ("start", "end"):
         if command := getattr(fault, name):
-            changes[name] = _resolve_installed_command(command, path, f"{key}.{name}")
+            changes[name] = _resolve_installed_command(command, toml_file, f"{key}.{name}")
     return fault.model_copy(update=changes)
 
 
-def _resolve_installed_command(command: Sequence[str], path: Path, key: str) -> list[str]:
-    absolute_command = _resolve_command(command, path, key)
+def _resolve_installed_command(command: Sequence[str], toml_file: Path, key: str) -> list[str]:
+    absolute_command = _resolve_command(command, toml_file, key)
     if shutil.which(absolute_command[0]) is None:
-        raise BadInput(f"{path}: {key}: no such program: {absolute_command[0]}. Install it, or correct the file.")
+        raise BadInput(f"{toml_file}: {key}: no such program: {absolute_command[0]}. Install it, or correct the file.")
     return absolute_command
 
 
-def _resolve_command(command: Sequence[str], path: Path, key: str) -> list[str]:
-    absolute_command = _with_absolute_paths(command, (path.parent, Path()))
-    if problem := _why_it_cannot_start(absolute_command, path.parent):
-        raise BadInput(f"{path}: {key}: {problem}")
+def _resolve_command(command: Sequence[str], toml_file: Path, key: str) -> list[str]:
+    absolute_command = _with_absolute_paths(command, (toml_file.parent, Path()))
+    if problem := _why_it_cannot_start(absolute_command, toml_file.parent):
+        raise BadInput(f"{toml_file}: {key}: {problem}")
     return absolute_command
 
 

@@ -77,7 +77,6 @@ def sweep(
 
     comparisons = [saved.compare(results) for saved in baselines]
     # A sweep can take long, so a reader sees regressions at once. All other comparisons are printed after the sweeps.
-    deferred_comparisons = [comparison for comparison in comparisons if as_json or not comparison.worse]
     _report_regressions(comparisons, as_json=as_json)
     codes = [exit_code_of(comparison) for comparison in comparisons]
 
@@ -97,8 +96,9 @@ def sweep(
         if code is ExitCode.INTERRUPTED:
             raise typer.Exit(ExitCode.worst(codes))
 
-    for comparison in deferred_comparisons:
-        print_comparison(comparison, as_json=as_json)
+    for comparison in comparisons:
+        if as_json or not comparison.worse:
+            print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
 
 

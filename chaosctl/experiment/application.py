@@ -19,8 +19,8 @@ from collections.abc import Collection, Iterator
 
 from chaosctl.experiment.default_plan import (
     FAILOVER_S,
-    RESET_S,
-    RESTART_S,
+    QUICK_RESTART_S,
+    RESET_LENGTH_S,
     DefaultPlan,
     UnscheduledFault,
     delay_beyond,
@@ -40,7 +40,7 @@ SERVER_PORTS = {"postgresql": 5432, "mariadb": 3306, "redis": 6379, "rabbitmq": 
 """The port number by which placeholders name each kind of server, as in `{db:5432}`."""
 
 SERVERS_BY_QUERY = {"sql": ("postgresql", "mariadb"), "redis": ("redis",), "queue": ("rabbitmq",)}
-"""The kinds of servers that answer each kind of query. Other queries go to programs, whose `kind` is None."""
+"""The servers that answer each source of a query. The other sources, `get` and `command`, go to programs."""
 
 FLAKY_S = 5.0
 """How long a link stays flaky."""
@@ -64,27 +64,31 @@ def ports_of(service: ServiceTable, system: SystemTable) -> tuple[int, ...]:
     return tuple(sorted(ports))
 
 
-def address_fields(system: SystemTable) -> tuple[str, ...]:
+def service_placeholders(system: SystemTable) -> tuple[str, ...]:
     """Return the placeholders for the addresses of named services, such as "db:5432"."""
-    fields = []
+    addresses = []
     for name, service in system.services.items():
         if not service.once:
-            fields += [f"{name}:{port}" for port in ports_of(service, system)]
-    return tuple(fields)
+            addresses += [f"{name}:{port}" for port in ports_of(service, system)]
+    return tuple(addresses)
 
 
 def services_for(query: QueryTable, system: SystemTable) -> list[str]:
     """Return the services that can answer a query of `[expect]`. The query must have exactly one source, as `sql`."""
     (source,) = query.sources()
-    kinds = SERVERS_BY_QUERY.get(source, (None,))
-    names = []
-    for name, service in system.all_services().items():
-        if service.kind not in kinds or service.once:
-            continue
-        has_http_address = service.ready or service.endpoints
-        if has_http_address or source != "get":
-            names.append(name)
-    return names
+    return [name for name, service in system.all_services().items() if _can_answer(service, source)]
+
+
+def _can_answer(service: ServiceTable, source: str) -> bool:
+    if service.once:
+        return False
+    if source in SERVERS_BY_QUERY:
+        return service.kind in SERVERS_BY_QUERY[source]
+    is_program = service.kind is None
+    if source == "get":
+        has_http_address = bool(service.ready or service.endpoints)
+        return is_program and has_http_address
+    return is_program
 
 
 def application_plan(
@@ -93,15 +97,12 @@ def application_plan(
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
     left_out = {"crash": 'the file says promise = "no-durability"'} if "no-durability" in promises else {}
     faults = _default_faults(system, delay_beyond(timeout_s))
-    applicable_faults = [fault for fault in faults if fault.keys["kind"] not in left_out]
+    applicable_faults = [fault for fault in faults if fault.settings["kind"] not in left_out]
     return fit_to_duration(applicable_faults, left_out, duration_s)
 
 
 def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFault]:
-    """Yield the faults in the order in which they run. `delay_s` is a delay after which clients have timed out.
-
-    If `duration` is too short for all faults, those with the lowest `priority` numbers are kept.
-    """
+    """Yield the faults in the order in which they run. `delay_s` is a delay after which clients have timed out."""
     tables = system["services"].items()
     services = {name: table for name, table in tables if isinstance(table, dict) and not table.get("once")}
     stubs = [name for name, table in services.items() if table.get("stub")]
@@ -114,16 +115,16 @@ def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFa
             continue
         yield from _link_faults(callers, callee, delay_s)
 
-        groups = _groups_without_links(list(services), callers, callee) if stubs else [[callee], ["rest"]]
-        yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, priority=5)
+        groups = _groups_that_separate(list(services), callers, callee) if stubs else [[callee], ["rest"]]
+        yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
 
     for name in (*servers, *programs):
-        yield UnscheduledFault(f"crash-{name}", {"kind": "crash", "target": name}, RESTART_S, priority=2)
+        yield UnscheduledFault(f"crash-{name}", {"kind": "crash", "target": name}, QUICK_RESTART_S, rank=2)
     crash_all_target = [*servers, *programs] if stubs else "all"
-    yield UnscheduledFault("crash-all", {"kind": "crash", "target": crash_all_target}, RESTART_S, priority=0)
+    yield UnscheduledFault("crash-all", {"kind": "crash", "target": crash_all_target}, QUICK_RESTART_S, rank=0)
 
 
-def _groups_without_links(services: list[str], callers: list[str], callee: str) -> list[list[str]]:
+def _groups_that_separate(services: list[str], callers: list[str], callee: str) -> list[list[str]]:
     """Return the groups of a partition that cuts only the links between `callers` and `callee`.
 
     To isolate the callee from everybody would also cut off a stub that uses it, and stubs must not get faults. A
@@ -145,12 +146,12 @@ def _link_faults(callers: list[str], callee: str, delay_s: float) -> Iterator[Un
     """Yield the faults on the links between a service and the programs that use it."""
     for caller in callers:
         reset = {"kind": "reset", "from": caller, "to": callee}
-        yield UnscheduledFault(f"reset-{caller}-to-{callee}", reset, 2 * RESET_S, priority=3)
+        yield UnscheduledFault(f"reset-{caller}-to-{callee}", reset, 2 * RESET_LENGTH_S, rank=3)
 
-    requests = {"from": callers, "to": callee}
-    answers = {"from": callee, "to": callers}
+    request_direction = {"from": callers, "to": callee}
+    answer_direction = {"from": callee, "to": callers}
     flaky = {"kind": "reset", "probability": FLAKY_SHARE}
     delay = {"kind": "delay", "amount": duration_text(delay_s)}
-    yield UnscheduledFault(f"flaky-to-{callee}", flaky | requests, FLAKY_S, priority=1)
-    yield UnscheduledFault(f"flaky-from-{callee}", flaky | answers, FLAKY_S, priority=1)
-    yield UnscheduledFault(f"delay-from-{callee}", delay | answers, delay_s, priority=4)
+    yield UnscheduledFault(f"flaky-to-{callee}", flaky | request_direction, FLAKY_S, rank=1)
+    yield UnscheduledFault(f"flaky-from-{callee}", flaky | answer_direction, FLAKY_S, rank=1)
+    yield UnscheduledFault(f"delay-from-{callee}", delay | answer_direction, delay_s, rank=4)

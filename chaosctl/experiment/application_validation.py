@@ -13,7 +13,7 @@ caused it. An *outcome* is a set of effects that belong together: an order is ei
     refunded = ["payment", "refund"]
 """
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD, address_fields, services_for
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, service_placeholders, services_for
 from chaosctl.experiment.model import QUERY_SOURCES, QueryTable
 from chaosctl.experiment.request_validation import check_placeholders
 from chaosctl.experiment.scope import Scope
@@ -79,7 +79,7 @@ def _check_operations(scope: Scope, name: str) -> None:
         if request.missing is not None:
             diagnostics.add((*path, "missing"), "has no meaning beside effects. Remove it.", at_key=True)
 
-        templates = [request.methods(), request.body, request.headers, service.headers]
+        templates = [request.path_by_method(), request.body, request.headers, service.headers]
         sends_id = "{id" in str(templates)  # Without the closing brace, to find `{id|base64}` too.
         has_effects = any(effect.operation in (None, operation) for effect in effects)
         if has_effects and not sends_id and not request.answer:
@@ -138,4 +138,6 @@ def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
         diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
     if query.answer and query.get is None:
         diagnostics.add((*path, "answer"), "needs `get`.", at_key=True)
-    check_placeholders(scope, query.command or query.get, address_fields(scope.experiment.system), (*path, source))
+    check_placeholders(
+        scope, query.command or query.get, service_placeholders(scope.experiment.system), (*path, source)
+    )

@@ -1,8 +1,8 @@
 """The interface through which the loader looks up names without importing the packages that define them.
 
 Validating `kind = "crash"` needs the class of that fault, but `faults` imports this package and not the other way
-round. So the caller of `load` passes in a `Catalogue`. Each plural field lists the valid names, and the function beside
-it loads one of them. That keeps `chaosctl validate` quick: it imports only what a file uses.
+round. So the caller of `load` passes in a `Catalogue`. It lists all valid names, but loads a definition only on demand.
+That keeps `chaosctl validate` quick: it imports only what a file uses.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,22 +26,29 @@ class Catalogue:
     """
 
     systems: tuple[str, ...]
-    system: Callable[[str], SystemClass]
+    load_system: Callable[[str], SystemClass]
     """Loads a `System` subclass by its name, or from the path of a Python file."""
+
     patterns: tuple[str, ...]
     """The protocols that chaosctl runs itself, such as "raft". `systems` are real servers, such as "etcd"."""
-    pattern: Callable[[str], Pattern]
+    load_pattern: Callable[[str], Pattern]
+
     faults: tuple[str, ...]
-    fault: Callable[[str], type[FaultTable]]
+    load_fault: Callable[[str], type[FaultTable]]
+
     workloads: tuple[str, ...]
     workload_options: Callable[[str], type[Any]]
     """Returns the msgspec struct of a workload's options."""
     workload_operations: Callable[[str], tuple[str, ...]]
     """Returns the names of a workload's operations, such as "read"."""
+    workload_sends: Callable[[str, Mapping[str, Any], str], bool]
+    """Given a workload, its options and an operation, returns whether clients send that operation."""
+
     checks: tuple[str, ...]
-    check: Callable[[str], object]
-    """Loads a check. The loader calls it only to find the errors in a user's file, and ignores the result."""
-    metrics: Callable[[], Mapping[str, tuple[str, ...]]]
+    load_check: Callable[[str], object]
+    """Called only to find the errors in a user's file, so the type of the result does not matter."""
+
+    dimensions_by_metric: Callable[[], Mapping[str, tuple[str, ...]]]
     """Returns for each metric the keys by which a threshold can narrow it down, such as "phase" and "side"."""
     metric_unit: Callable[[str], str]
     """Returns the unit of a metric, such as "ms" or "share"."""
@@ -49,7 +56,6 @@ class Catalogue:
     """Returns what an experiment must have to show a metric."""
     metric_types: Callable[[str], tuple[str, ...]]
     """Returns the values that the `type` of a threshold may have for a metric."""
-    workload_sends: Callable[[str, Mapping[str, Any], str], bool]
-    """Given a workload, its options and an operation, returns whether clients send that operation."""
-    activate: Callable[[UserCode], None] = UserCode.activate
+
+    activate_code: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""

@@ -99,7 +99,7 @@ def _replace_secret(match: re.Match[str], key: str) -> str:
         return match[0]
 
     name = match.groupdict().get("name") or key or "password"  # Only a label for the variable.
-    reference = masking.store(name, secret)
+    reference = masking.store_in_environment(name, secret)
     prefix = match.string[match.start() : match.start("value")]
     suffix = match.string[match.end("value") : match.end()]
     return prefix + reference + suffix

@@ -26,7 +26,6 @@ DEFAULT_RATE = 30
 """Operations per second."""
 
 FIRST_FAULT_AT_S = 1.5
-"""Time before the first fault."""
 
 GAP_S = 0.4
 """Time between the recovery from one fault and the start of the next."""
@@ -34,10 +33,10 @@ GAP_S = 0.4
 FAILOVER_S = 2.5
 """Most systems replace a silent node within this time. A shorter fault would not show what they do without it."""
 
-RESET_S = 0.5
+RESET_LENGTH_S = 0.5
 """How long connections are reset."""
 
-RESTART_S = 0.2
+QUICK_RESTART_S = 0.2
 """Downtime of a crash that tests recovery and not failover."""
 
 MAX_DELAY_S = 5.0
@@ -46,7 +45,7 @@ MAX_DELAY_S = 5.0
 DELAY_MARGIN_S = 0.5
 """By how much a delay exceeds the timeout of the clients."""
 
-MAX_PARTITIONS = 3
+PARTITION_GROUP_COUNT = 3
 """The nodes are divided into this many groups, which are isolated in turn."""
 
 MAX_NODES_IN_NAME = 3
@@ -63,13 +62,14 @@ class DefaultPlan(NamedTuple):
 
 
 class UnscheduledFault(NamedTuple):
-    """A fault before it has a start time. `keys` are the other keys of its table."""
+    """A fault before it has a start time."""
 
     name: str
-    keys: TomlTable
+    settings: TomlTable
+    """Its `[[faults]]` table without the name and the times."""
     length_s: float
-    priority: int
-    """If not all faults fit into `duration`, those with the lowest numbers are kept."""
+    rank: int
+    """If not all faults fit into `duration`, rank 0 is kept first, then rank 1, and so on."""
 
 
 def default_plan(
@@ -85,7 +85,7 @@ def default_plan(
     if len(nodes) > 1:
         planned_faults += _network_faults(list(nodes), delay_s)
     pause = {"kind": "pause", "target": nodes[0]}
-    planned_faults.append(UnscheduledFault(f"pause-{nodes[0]}", pause, max(FAILOVER_S, delay_s), priority=4))
+    planned_faults.append(UnscheduledFault(f"pause-{nodes[0]}", pause, max(FAILOVER_S, delay_s), rank=4))
     planned_faults += _crash_faults(nodes, promises)
     return fit_to_duration(planned_faults, _inapplicable_faults(nodes, promises), duration_s)
 
@@ -98,13 +98,13 @@ def delay_beyond(timeout_s: float) -> float:
 def fit_to_duration(faults: list[UnscheduledFault], left_out: dict[str, str], duration_s: float | None) -> DefaultPlan:
     """Give each fault its time. Those that do not fit into `duration_s` are left out, in addition to `left_out`.
 
-    The priorities only decide which faults stay. Those that stay run in the order of `faults`, and their times are
+    The ranks only decide which faults stay. Those that stay run in the order of `faults`, and their times are
     stretched until they fill `duration_s`. Without a `duration_s`, all faults stay and none is stretched.
     """
     planned_faults = list(faults)
     left_out = dict(left_out)
     needed_s = FIRST_FAULT_AT_S
-    for fault in sorted(faults, key=lambda fault: fault.priority):
+    for fault in sorted(faults, key=lambda fault: fault.rank):
         if duration_s is None or round(needed_s + fault.length_s + GAP_S, 3) <= duration_s:
             needed_s += fault.length_s + GAP_S
         else:
@@ -137,7 +137,7 @@ def _schedule(planned_faults: Sequence[UnscheduledFault], stretch: float) -> lis
             "at": _rounded_duration_text(stretch * at_s),
             "duration": _rounded_duration_text(stretch * fault.length_s),
         }
-        tables.append({"name": fault.name, **fault.keys, **times})
+        tables.append({"name": fault.name, **fault.settings, **times})
         at_s += fault.length_s + GAP_S
     return tables
 
@@ -145,44 +145,44 @@ def _schedule(planned_faults: Sequence[UnscheduledFault], stretch: float) -> lis
 def _network_faults(nodes: list[str], delay_s: float) -> Iterator[UnscheduledFault]:
     """Yield resets and delays in each direction, then partitions. After `delay_s`, clients have timed out."""
     first, *others = nodes
-    yield from _one_way_faults(first, {"from": [first], "to": others}, delay_s, priority=2)
-    yield from _one_way_faults("others", {"from": others, "to": nodes}, delay_s, priority=6)
+    yield from _one_way_faults(first, {"from": [first], "to": others}, delay_s, rank=2)
+    yield from _one_way_faults("others", {"from": others, "to": nodes}, delay_s, rank=6)
 
     # We do not know which node leads. So every node is cut off from the majority once, and the leader is among them.
     # Five nodes form the groups [n1, n4], [n2, n5] and [n3].
-    groups = [nodes[offset::MAX_PARTITIONS] for offset in range(MAX_PARTITIONS)]
-    yield _partition(groups[0], FAILOVER_S + 1, priority=1)
+    groups = [nodes[offset::PARTITION_GROUP_COUNT] for offset in range(PARTITION_GROUP_COUNT)]
+    yield _partition(groups[0], FAILOVER_S + 1, rank=1)
     if len(nodes) > 2:  # Two nodes have only one link, which the first partition has already cut.
         for group in groups[1:]:
-            yield _partition(group, FAILOVER_S, priority=5)
+            yield _partition(group, FAILOVER_S, rank=5)
 
 
-def _one_way_faults(sender: str, direction: TomlTable, delay_s: float, *, priority: int) -> Iterator[UnscheduledFault]:
+def _one_way_faults(sender: str, direction: TomlTable, delay_s: float, *, rank: int) -> Iterator[UnscheduledFault]:
     """Disturb one direction only: a request arrives and takes effect, but its answer is lost or late."""
     delay = {"kind": "delay", "amount": _rounded_duration_text(delay_s)}
-    yield UnscheduledFault(f"reset-from-{sender}", {"kind": "reset"} | direction, RESET_S, priority)
-    yield UnscheduledFault(f"delay-from-{sender}", delay | direction, delay_s, priority)
+    yield UnscheduledFault(f"reset-from-{sender}", {"kind": "reset"} | direction, RESET_LENGTH_S, rank)
+    yield UnscheduledFault(f"delay-from-{sender}", delay | direction, delay_s, rank)
 
 
-def _partition(group: list[str], length_s: float, *, priority: int) -> UnscheduledFault:
+def _partition(group: list[str], length_s: float, *, rank: int) -> UnscheduledFault:
     label = "-".join(group[:MAX_NODES_IN_NAME])
-    return UnscheduledFault(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, priority)
+    return UnscheduledFault(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, rank)
 
 
 def _crash_faults(nodes: Sequence[str], promises: Collection[str]) -> Iterator[UnscheduledFault]:
     """Yield crashes of the first node, of the last node, and twice of all nodes, as far as the promises allow."""
     if "no-durability" in promises:
         return
-    yield UnscheduledFault(f"crash-{nodes[0]}", {"kind": "crash", "target": nodes[0]}, FAILOVER_S / 2, priority=3)
+    yield UnscheduledFault(f"crash-{nodes[0]}", {"kind": "crash", "target": nodes[0]}, FAILOVER_S / 2, rank=3)
     if len(nodes) > 1:
-        yield UnscheduledFault(f"crash-{nodes[-1]}", {"kind": "crash", "target": nodes[-1]}, RESTART_S, priority=6)
+        yield UnscheduledFault(f"crash-{nodes[-1]}", {"kind": "crash", "target": nodes[-1]}, QUICK_RESTART_S, rank=6)
 
     crash_all = {"kind": "crash", "target": "all"}
-    yield UnscheduledFault("crash-all", crash_all, RESTART_S, priority=0)
+    yield UnscheduledFault("crash-all", crash_all, QUICK_RESTART_S, rank=0)
     if "no-fsync" in promises:
-        yield UnscheduledFault("crash-all-again", crash_all, RESTART_S, priority=0)
+        yield UnscheduledFault("crash-all-again", crash_all, QUICK_RESTART_S, rank=0)
     else:
-        yield UnscheduledFault("power-cut", crash_all | {"disk": POWER_CUT}, RESTART_S, priority=0)
+        yield UnscheduledFault("power-cut", crash_all | {"disk": POWER_CUT}, QUICK_RESTART_S, rank=0)
 
 
 def _rounded_duration_text(seconds: float) -> str:

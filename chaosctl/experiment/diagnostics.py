@@ -20,15 +20,15 @@ MAX_LINE_CHARS = 160
 
 
 class Diagnostics:
-    """The errors found so far in one file. The loader sets `positions` and `overridden` after parsing."""
+    """The errors found so far in one file. The loader sets `positions` and `override_by_path` after parsing."""
 
     def __init__(self, file: str, text: str = "") -> None:
         self.file = file
         self.lines = text.replace("\r\n", "\n").split("\n")
         self.positions = Positions()
-        self.overridden: Mapping[KeyPath, str] = {}
+        self.override_by_path: Mapping[KeyPath, str] = {}
         """The `--set` argument that set each path."""
-        self.misspelt: dict[KeyPath, str] = {}
+        self.misspelling_by_path: dict[KeyPath, str] = {}
         """The spelling in the file of each misspelt key, by its corrected path."""
         self._errors: list[Diagnostic] = []
         self._error_paths: set[KeyPath] = set()
@@ -94,7 +94,7 @@ class Diagnostics:
 
     def _as_written(self, path: KeyPath) -> KeyPath:
         """Return the path with the file's own spelling of misspelt keys."""
-        return tuple(self.misspelt.get(path[: number + 1], part) for number, part in enumerate(path))
+        return tuple(self.misspelling_by_path.get(path[: number + 1], part) for number, part in enumerate(path))
 
     def _override_of(self, path: KeyPath) -> str | None:
         """Return the `--set` argument that is responsible for this path, or None if the file is.
@@ -103,12 +103,12 @@ class Diagnostics:
         table above, if the file lacks that table: `--set network.latency.mean=1ms` may create `network.latency`.
         """
         for prefix in _prefixes(path):
-            if prefix in self.overridden:
-                return self.overridden[prefix]
+            if prefix in self.override_by_path:
+                return self.override_by_path[prefix]
 
         if path in self.positions.keys or path in self.positions.values:
             return None
-        for overridden_path, argument in self.overridden.items():
+        for overridden_path, argument in self.override_by_path.items():
             if path in _prefixes(overridden_path):
                 return argument
         return None

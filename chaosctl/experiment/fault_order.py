@@ -22,7 +22,7 @@ def check_order(scope: Scope) -> None:
     for index, fault in enumerate(faults):
         if fault.name is not None and any(other.name == fault.name for other in faults[:index]):
             diagnostics.add(("faults", index, "name"), f'two faults have the name "{fault.name}".')
-        if problem := _after_error(scope, index):
+        if problem := _after_key_error(scope, index):
             diagnostics.add(("faults", index, "after"), problem)
 
     for index, start in enumerate(start_times(faults)):
@@ -34,7 +34,7 @@ def has_end(scope: Scope, fault: FaultTable) -> bool:
     """Return whether a fault ends by itself, and not only with the workload."""
     if fault.total_length() is not None:
         return True
-    # In an application, a fault may affect only the message that triggers it. It needs no duration: it ends with that.
+    # A fault that affects only the message that triggers it ends with that message, so it needs no duration.
     return scope.experiment.is_application and fault.selects_only_its_trigger()
 
 
@@ -51,12 +51,12 @@ def start_times(faults: list[FaultTable]) -> list[Range | None]:
             chain.append(current)
             current = predecessors[current]
 
-        for link in reversed(chain):
-            predecessor = predecessors[link]
+        for member in reversed(chain):
+            predecessor = predecessors[member]
             predecessor_end = None
             if predecessor is not None:
                 predecessor_end = _end_time(faults[predecessor], starts[predecessor])
-            starts[link] = _start_time(faults[link], predecessor_end)
+            starts[member] = _start_time(faults[member], predecessor_end)
     return [starts[index] for index in range(len(faults))]
 
 
@@ -87,7 +87,7 @@ def _end_time(fault: FaultTable, start: Range | None) -> Range | None:
     return start.plus(length)
 
 
-def _after_error(scope: Scope, index: int) -> str | None:
+def _after_key_error(scope: Scope, index: int) -> str | None:
     """Return why the `after` of this fault would keep it from starting, or None if it is valid."""
     faults = scope.experiment.faults
     after = faults[index].after
@@ -113,10 +113,12 @@ def _after_error(scope: Scope, index: int) -> str | None:
 def _find_cycle(faults: list[FaultTable], index: int) -> list[int] | None:
     """Return the indexes along `after` from this fault back to itself, or None if it is not part of a cycle."""
     predecessors = _predecessors(faults)
-    chain = {index: None}  # A dict keeps the order and has a quick `in`. Its values mean nothing.
+    chain = [index]
+    visited = {index}
     current = predecessors[index]
-    while current is not None and current not in chain:
-        chain[current] = None
+    while current is not None and current not in visited:
+        chain.append(current)
+        visited.add(current)
         current = predecessors[current]
     # The chain may also end in a cycle of other faults. The members of that cycle report it.
     return [*chain, index] if current == index else None

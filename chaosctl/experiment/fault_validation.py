@@ -1,11 +1,13 @@
 """Semantic checks of `[[faults]]`: targets, triggers and repetitions. fault_order.py checks their start times.
 
+    [[faults]]
+    kind = "crash"                              # The system must support this kind.
+    target = "n2"                               # It must have this node or role.
+    when = { point = "acceptor.accept:pre" }    # The trigger: it must have this message, event or place in its code.
+    count = 3                                   # A fault can repeat only with `when` or `every`.
+
 A fault that does not start makes the verdict `unknown`. If the file shows that it never can, we reject the file instead
 of wasting a run.
-
-A *trigger* is a fault's `when` table: the message, event or point that starts it. A *point* is a named place in the
-code of a built-in protocol (a *pattern*), such as just before a disk write. A *trial* is a fault that hits one request
-to an application. A *label* describes a message of an application, such as "INSERT payments".
 
 Each kind of fault has keys of its own, and this package cannot import the kinds. So such keys are read with `getattr`.
 """
@@ -31,7 +33,7 @@ POINT_SYNTAX = re.compile(
     r"(?P<name>\*|(?P<role>[a-z0-9-]+)\.(?P<call>[A-Za-z0-9._-]+):(?:pre|post))"
     r"(?:#(?P<nth>[1-9][0-9]*))?"
 )
-"""A named point, such as `n1/transaction-manager.decision:pre#1`.
+"""A place in a protocol's code, such as `n1/transaction-manager.decision:pre#1`: before the first write of a decision.
 
 Node and occurrence are optional. `*` matches any point.
 """
@@ -71,11 +73,8 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
     if when.with_id and not (when.message and scope.experiment.is_application):
         scope.diagnostics.add((*path, "with_id"), "needs `message` and [system.services].", at_key=True)
 
-    # The user's nodes report no events. But if chaosctl can ask a service for its leader, it sees changes of leader.
-    if when.event is not None and scope.experiment.system.is_external and not scope.has_leader:
-        scope.diagnostics.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
-    elif when.event is not None:
-        scope.check_event(when.event, (*path, "event"))
+    if when.event is not None:
+        _check_event(scope, when.event, (*path, "event"))
     _check_message_filter(scope, when, path, may_be_label=True)
     if when.node is not None and when.node not in LEADER_TARGETS:
         scope.check_target(when.node, (*path, "node"))
@@ -115,7 +114,7 @@ def _check_target(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         return
     if fault.target == []:
         scope.diagnostics.add((*path, "target"), "must name at least one node or role.")
-    for word, word_path in _names_with_paths(fault.target, (*path, "target")):
+    for word, word_path in _words_with_paths(fault.target, (*path, "target")):
         _check_target_word(scope, fault, word, word_path)
 
 
@@ -124,7 +123,9 @@ def _check_target_word(scope: Scope, fault: FaultTable, word: str, path: KeyPath
     if fault.kind == "disk" and word == MESSAGE_BROKER:
         scope.diagnostics.add(path, "disk faults cannot affect a message broker. Choose a node or a database server.")
     elif "node" in target_kinds:
-        scope.check_target(word, path, may_be_server="server" in target_kinds, may_be_service="service" in target_kinds)
+        scope.check_target(
+            word, path, may_be_server="server" in target_kinds, may_be_maelstrom_service="service" in target_kinds
+        )
     else:
         scope.check_database(word, path)
 
@@ -141,11 +142,11 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         if name not in fields:
             continue
         key = fields[name].alias or name
-        for word, word_path in _names_with_paths(getattr(fault, name), (*path, key)):
+        for word, word_path in _words_with_paths(getattr(fault, name), (*path, key)):
             if is_message_fault and means_clients(word):
-                scope.check_endpoint(word, word_path, may_be_leader=False)
+                scope.check_endpoint(word, word_path, may_be_leader_or_all=False)
             else:
-                scope.check_target(word, word_path, may_be_rest=True, may_be_service=True)
+                scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
 
     message = getattr(fault, "message", None)
     if message is not None:
@@ -158,16 +159,16 @@ def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
     The nodes that no group names form one more group, which a file may call "rest".
     """
     first_group_of: dict[str, int] = {}
-    for number, group in enumerate(groups):
+    for group_index, group in enumerate(groups):
         if not group:
-            scope.diagnostics.add((*path, number), "is empty. Name at least one node.")
-        for index, word in enumerate(group):
-            key_path = (*path, number, index)
-            scope.check_target(word, key_path, may_be_rest=True, may_be_service=True)
+            scope.diagnostics.add((*path, group_index), "is empty. Name at least one node.")
+        for word_index, word in enumerate(group):
+            word_path = (*path, group_index, word_index)
+            scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
             if word not in first_group_of:
-                first_group_of[word] = number
-            elif problem := _repeated_word_error(scope, word, first_group_of[word], number):
-                scope.diagnostics.add(key_path, problem)
+                first_group_of[word] = group_index
+            elif problem := _repeated_word_error(scope, word, first_group_of[word], group_index):
+                scope.diagnostics.add(word_path, problem)
 
     nodes = scope.nodes or ()
     names_every_node = bool(nodes) and set(nodes) <= set(first_group_of)
@@ -205,35 +206,42 @@ def _check_message_filter(scope: Scope, table: When | Match, path: KeyPath, *, m
         scope.check_message(table.message, (*path, "message"), may_be_label=may_be_label)
 
 
+def _check_event(scope: Scope, event: str, path: KeyPath) -> None:
+    # The user's nodes report no events. But if chaosctl can ask a service for its leader, it sees changes of leader.
+    if scope.experiment.system.is_external and not scope.can_ask_service_for_leader:
+        scope.diagnostics.add(path, "your own nodes report no events. Wait for a message instead.")
+    else:
+        scope.check_event(event, path)
+
+
 def _check_point(scope: Scope, when: When, path: KeyPath) -> None:
     """Check the syntax and names of a point, and that `node` and `nth` do not conflict with it."""
-    key_path = (*path, "point")
-    match = POINT_SYNTAX.fullmatch(when.point or "")
-    if match is None:
+    point_path = (*path, "point")
+    point = POINT_SYNTAX.fullmatch(when.point or "")
+    if point is None:
         hint = 'Write a point such as "role.call:pre" or "n1/role.call:post#2".'
         if POINT_SYNTAX.fullmatch(f"{when.point}:pre"):
             hint = 'Add ":pre" for before it, or ":post" for after it.'
-        scope.diagnostics.add(key_path, f'"{when.point}" is not a point. {hint}')
+        scope.diagnostics.add(point_path, f'"{when.point}" is not a point. {hint}')
         return
 
-    # The user's own nodes have no roles. If `roles` is None instead, another error has left them unknown.
-    if scope.roles == ():
-        scope.diagnostics.add(key_path, "your own nodes have no points. Wait for a message instead.")
-    elif scope.roles and (role := match["role"]):  # The point `*` has no role.
+    if scope.lacks_roles:
+        scope.diagnostics.add(point_path, "your own nodes have no points. Wait for a message instead.")
+    elif scope.roles and (role := point["role"]):  # The point `*` has no role.
         if role in scope.roles:
-            scope.check_point(role, match["call"], key_path)
+            scope.check_point(role, point["call"], point_path)
         else:
-            scope.diagnostics.add(key_path, unknown_name_text("role", role, scope.roles))
+            scope.diagnostics.add(point_path, unknown_name_text("role", role, scope.roles))
 
-    if match["node"] is not None:
-        scope.check_node(match["node"], key_path)
+    if point["node"] is not None:
+        scope.check_node(point["node"], point_path)
         if when.node is not None:
             scope.diagnostics.add(
-                (*path, "node"), f"the point already names its node, {match['node']}. Remove this key.", at_key=True
+                (*path, "node"), f"the point already names its node, {point['node']}. Remove this key.", at_key=True
             )
     # 1 is the default of `nth`, so it is no conflict.
-    if match["nth"] is not None and when.nth not in {1, int(match["nth"])}:
-        scope.diagnostics.add((*path, "nth"), f"the point already has an occurrence, #{match['nth']}. Remove this key.")
+    if point["nth"] is not None and when.nth not in {1, int(point["nth"])}:
+        scope.diagnostics.add((*path, "nth"), f"the point already has an occurrence, #{point['nth']}. Remove this key.")
 
 
 def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
@@ -256,7 +264,7 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 
 
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    """Check that a fault has a `request` exactly if it is a trial, and that only its trigger starts a trial."""
+    """Check `request`, which only a *trial* has: a fault that hits one request to an application (trial_file.py)."""
     if not scope.experiment.has_trials:
         if fault.request is not None:
             scope.diagnostics.add((*path, "request"), 'needs a file with application = "FILE".', at_key=True)
@@ -273,8 +281,8 @@ def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 # Walking through the keys of a fault.
 
 
-def _names_with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
-    """Yield each name with its path, for a key that takes one name or a list."""
+def _words_with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
+    """Yield each word with its path, for a key that takes one word or a list."""
     if isinstance(words, list):
         for number, word in enumerate(words):
             yield word, (*path, number)

@@ -21,7 +21,7 @@ class Topic(NamedTuple):
 
     term: str
     prefix: str
-    first: str
+    starting_experiment: str
 
 
 TOPICS = (
@@ -47,21 +47,21 @@ def find_experiment(name_or_path: str) -> Path:
         return path
 
     requested_name = name_or_path.removesuffix(".toml").removeprefix("experiments/")
-    built_in_names = names()
+    built_in_names = experiment_names()
     if requested_name in built_in_names:
-        return folder() / f"{requested_name}.toml"
+        return experiments_folder() / f"{requested_name}.toml"
     matches = [name for name in built_in_names if _stem(name) == requested_name]
     if len(matches) == 1:
-        return folder() / f"{matches[0]}.toml"
+        return experiments_folder() / f"{matches[0]}.toml"
     if matches:
         raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
     if path.is_dir():
-        raise BadInput(f"{name_or_path}: this is a folder. {_folder_hint(path)}")
-    hint = _hint(path, requested_name, built_in_names)
+        raise BadInput(f"{name_or_path}: this is a folder. {_file_in_folder_hint(path)}")
+    hint = _no_match_hint(path, requested_name, built_in_names)
     raise BadInput(f"{name_or_path}: no such file or built-in experiment. {hint}")
 
 
-def folder() -> Path:
+def experiments_folder() -> Path:
     """Return where the built-in experiments are."""
     return packaged_folder("experiments")
 
@@ -72,18 +72,18 @@ def packaged_folder(name: str) -> Path:
     return installed if installed.is_dir() else _PACKAGE.parent / name
 
 
-def names() -> list[str]:
+def experiment_names() -> list[str]:
     """Return the names of all built-in experiments, `folder/stem`, sorted."""
-    root = folder()
+    root = experiments_folder()
     return sorted(path.relative_to(root).with_suffix("").as_posix() for path in root.glob("*/*.toml"))
 
 
 def is_starting_point(name: str) -> bool:
     """Return whether a built-in experiment is the one of its folder to start with."""
-    return (folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)
+    return (experiments_folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)
 
 
-def _hint(path: Path, requested_name: str, built_in_names: list[str]) -> str:
+def _no_match_hint(path: Path, requested_name: str, built_in_names: list[str]) -> str:
     """Return advice for a name that matches nothing. It may be a folder of built-in experiments, or misspelt."""
     for name in built_in_names:
         if name.startswith(f"{requested_name}/") and is_starting_point(name):
@@ -105,7 +105,7 @@ def _closest_name(path: Path, requested_name: str, built_in_names: list[str]) ->
     return next((name for name in built_in_names if _stem(name) == stem), None)
 
 
-def _folder_hint(path: Path) -> str:
+def _file_in_folder_hint(path: Path) -> str:
     files = sorted(path.glob("*.toml"))
     return f"Name a file in it, such as {files[0]}." if files else "Name an experiment file."
 

@@ -10,7 +10,6 @@ Loading has these steps:
 6. Check each alternative value in `[swarm]`, and the options that are a minimum and a maximum.
 
 An error in steps 1 and 2 ends the loading. Steps 3 to 5 continue after an error, so the user sees them all at once.
-The `Catalogue` has the valid names of patterns (the protocols that chaosctl runs itself), faults, workloads and checks.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +26,8 @@ from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.options import check_options, duration_options
 from chaosctl.experiment.overrides import apply_overrides
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
-from chaosctl.experiment.scope import Scope, Selection
+from chaosctl.experiment.scope import Scope
+from chaosctl.experiment.selection import Selection
 from chaosctl.experiment.service_defaults import add_defaults
 from chaosctl.experiment.service_validation import check_service
 from chaosctl.experiment.tables import TableBuilder
@@ -56,25 +56,25 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     """
     text = decode(text, file)
     diagnostics = Diagnostics(file, text)
-    data = _read_data(text, catalogue, overrides, diagnostics)
+    data = _parse_with_overrides(text, catalogue, overrides, diagnostics)
 
     # The user's Python files may define more patterns, faults and checks.
     code = read_own_code(data, diagnostics)
-    catalogue.activate(code)
+    catalogue.activate_code(code)
     if code:
         catalogue = with_own_names(catalogue, data, diagnostics)
 
     # These steps change the raw TOML in place.
-    _check_swarm_keys(data, diagnostics)
+    _remove_unusable_swarm_keys(data, diagnostics)
     hide_secrets(data)
     add_defaults(data, catalogue, diagnostics)
     convert_thresholds(data, catalogue, diagnostics)
 
     selection = Selection.of(data, catalogue)
-    option_names = {table: struct.__struct_fields__ for table, struct in selection.options.items()}
+    option_names = {table: struct.__struct_fields__ for table, struct in selection.option_structs.items()}
     experiment = TableBuilder(catalogue, diagnostics, option_names).build(Experiment, data)
     converted_tables = _convert_options(experiment, selection, diagnostics)
-    _check_inherited_options(experiment, selection, converted_tables, diagnostics)
+    _check_workload_fits_pattern(experiment, selection, converted_tables, diagnostics)
     _check_semantics(Scope.of(experiment, catalogue, diagnostics, selection))
     diagnostics.raise_if_any()
 
@@ -90,15 +90,20 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     return experiment.model_copy(update={"workload": workload})
 
 
-def _read_data(text: str, catalogue: Catalogue, overrides: Sequence[str], diagnostics: Diagnostics) -> TomlTable:
-    """Return the parsed TOML, with what it inherits from its `application` and with the overrides. Raises BadInput."""
+def _parse_with_overrides(
+    text: str, catalogue: Catalogue, overrides: Sequence[str], diagnostics: Diagnostics
+) -> TomlTable:
+    """Return the parsed TOML, with what it inherits from its `application` and with the overrides. Raises BadInput.
+
+    `diagnostics` learns where each key comes from: a line of the text, or an override.
+    """
     data = parse(text, diagnostics)
     diagnostics.positions = locate(text)
     if application := find_application(data, diagnostics):
         # This file takes its system from another one. Load that one alone first, so its errors point to its own lines.
         load_file(application, catalogue, data.get("set", []))
         data = with_application(data, application)
-    diagnostics.overridden, override_errors = apply_overrides(data, overrides)
+    diagnostics.override_by_path, override_errors = apply_overrides(data, overrides)
     if override_errors:
         raise BadInput(override_errors)
     return data
@@ -123,12 +128,12 @@ def _check_semantics(scope: Scope) -> None:
 # with many seeds, and each seed picks one of the values. So every value must give a valid file.
 
 
-def _check_swarm_keys(data: TomlTable, diagnostics: Diagnostics) -> None:
+def _remove_unusable_swarm_keys(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Report and remove invalid keys of `[swarm]`. Silently remove those that `--set` overrides."""
     swarm = data.get("swarm")
     if not isinstance(swarm, dict):
         return
-    overridden_keys = {path_text(path) for path in diagnostics.overridden}
+    overridden_keys = {path_text(path) for path in diagnostics.override_by_path}
     for key, values in list(swarm.items()):
         if key in overridden_keys:
             del swarm[key]
@@ -169,16 +174,15 @@ def _convert_options(
 ) -> dict[str, TableWithOptions]:
     """Return the tables "system" and "workload" with only their valid options, and with durations in seconds."""
     tables = {}
-    for name, struct in selection.options.items():
+    for name, struct in selection.option_structs.items():
         table: TableWithOptions = getattr(experiment, name)
         valid_options = check_options(struct, table.options, (name, "options"), diagnostics)
         durations = duration_options(struct)  # type: ignore[arg-type]  # Every class is hashable.
-        tables[name] = table.model_copy(update={"options": valid_options})
-        tables[name].remember_durations(durations & set(valid_options))
+        tables[name] = table.with_options(valid_options, durations & set(valid_options))
     return tables
 
 
-def _check_inherited_options(
+def _check_workload_fits_pattern(
     experiment: Experiment, selection: Selection, tables: Mapping[str, TableWithOptions], diagnostics: Diagnostics
 ) -> None:
     """Check that the pattern has as many accounts or items as the workload needs.
@@ -190,7 +194,7 @@ def _check_inherited_options(
         return
 
     system_options = selection.pattern.options(**tables["system"].options)
-    workload_struct = selection.options["workload"]
+    workload_struct = selection.option_structs["workload"]
     for name in workload_struct.inherited_from_pattern:
         available = getattr(system_options, name)
         requested = tables["workload"].options.get(name)
@@ -211,9 +215,9 @@ def _check_min_max_options(experiment: Experiment, selection: Selection, diagnos
         min_name = max_name.removesuffix("_max") + "_min"
         if not max_name.endswith("_max") or min_name not in names:
             continue
-        lengths = Timeouts(experiment, selection.pattern).lengths
-        if lengths[min_name] > lengths[max_name]:
+        seconds = Timeouts(experiment, selection.pattern).seconds_by_option
+        if seconds[min_name] > seconds[max_name]:
             name_in_file = max_name if max_name in experiment.system.options else min_name
-            values = f"{duration_text(lengths[min_name])} and {duration_text(lengths[max_name])}"
+            values = f"{duration_text(seconds[min_name])} and {duration_text(seconds[max_name])}"
             problem = f"{min_name} must not be above {max_name}, but they are {values}."
             diagnostics.add(("system", "options", name_in_file), problem)

@@ -35,27 +35,22 @@ WORKLOADS = (
 
 OPTIONAL_OPERATIONS: dict[str, dict[str, TomlTable]] = {
     "lin-kv": {"cas": {"cas": 0.0}},
-    "kafka": {key: {"commits": False} for key in ("commit_offsets", "list_committed_offsets")},
+    "kafka": {"commit_offsets": {"commits": False}, "list_committed_offsets": {"commits": False}},
 }
-"""By workload and operation: the `[workload.options]` that leave out an operation which a program may lack."""
+"""The operations that `--without` accepts for each workload, with the `[workload.options]` that turn them off."""
 
-MIN_TIMEOUT_S = 1.0
-"""The shortest client timeout."""
+MIN_CLIENT_TIMEOUT_S = 1.0
 
-MIN_TIMEOUT_LATENCIES = 10
-"""The client timeout is at least this many times the latency."""
+MIN_LATENCIES_PER_TIMEOUT = 10
 
-MAX_TIMEOUT_S = 5.0
-"""The longest client timeout, except for lin-kv."""
+MAX_CLIENT_TIMEOUT_S = 5.0
+"""Does not apply to lin-kv."""
 
 WORKLOADS_WITH_FINAL_READS = frozenset({"broadcast", "g-set", "g-counter", "pn-counter", "lin-kv", "bank", "kafka"})
-"""Workloads that end with a read through every node, after all faults have ended.
+"""Workloads that end with a read through every node, after all faults have ended."""
 
-The other workloads get a *grace period* instead, in which clients go on sending operations without faults.
-"""
-
-RATE_PER_NODE = 10.0
-"""Default number of operations per second and node."""
+DEFAULT_RATE_PER_NODE = 10.0
+"""Operations per second."""
 
 BURSTS_PER_SECOND = 10.0
 """Operations start in bursts, because only concurrent operations can conflict."""
@@ -98,18 +93,18 @@ def experiment_text(options: MaelstromOptions) -> str:
 
     no_latency = {"distribution": "constant", "mean": "0s"}  # `--latency` applies only between nodes, not to clients.
     sections = [
-        toml_assignments(_top_level(options)),
+        toml_assignments(_top_level_table(options)),
         _section("[system]", {"command": options.command, "nodes": options.nodes}),
-        _section("[network]", {"latency": _latency(options)}),
+        _section("[network]", {"latency": _latency_table(options)}),
         _section("[[network.links]]", {"from": "clients", "latency": no_latency}),
         _section("[[network.links]]", {"to": "clients", "latency": no_latency}),
-        _section("[workload]", _workload(options)),
+        _section("[workload]", _workload_table(options)),
     ]
     if workload_options := _workload_options(options):
         sections.append(_section("[workload.options]", workload_options))
 
     faults = untimed_faults(options.nemeses, len(options.nodes))
-    timed_faults = schedule_faults(faults, _slot_s(options), options.time_limit_s)
+    timed_faults = schedule_faults(faults, _nemesis_interval_s(options), options.time_limit_s)
     sections += [_section("[[faults]]", fault) for fault in timed_faults]
 
     checks = DEFAULT_CHECKS.get(_workload_kind(options), options.consistency_models)
@@ -133,13 +128,11 @@ def _section(header: str, table: TomlTable) -> list[str]:
     return [header, *toml_assignments(table)]
 
 
-def _top_level(options: MaelstromOptions) -> TomlTable:
+def _top_level_table(options: MaelstromOptions) -> TomlTable:
     table: TomlTable = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit_s)}
     if options.workload == "broadcast":
         table["highlight"] = ["messages-per-operation"]
-    # A client may still wait for a whole timeout when the last fault ends. It then has a second for new operations.
-    grace_s = 0 if options.workload in WORKLOADS_WITH_FINAL_READS else _client_timeout_s(options) + 1
-    table["grace"] = duration_text(grace_s)
+    table["grace"] = duration_text(_grace_s(options))
     if options.settle_s is not None:
         table["settle"] = duration_text(options.settle_s)
     if options.recovery_timeout_s is not None:
@@ -147,7 +140,15 @@ def _top_level(options: MaelstromOptions) -> TomlTable:
     return table
 
 
-def _latency(options: MaelstromOptions) -> TomlTable:
+def _grace_s(options: MaelstromOptions) -> float:
+    """Return how long clients go on sending operations after the faults have ended."""
+    if options.workload in WORKLOADS_WITH_FINAL_READS:
+        return 0
+    # A client may still wait for a whole timeout when the last fault ends. It then has a second for new operations.
+    return _client_timeout_s(options) + 1
+
+
+def _latency_table(options: MaelstromOptions) -> TomlTable:
     match options.distribution:
         case "uniform":  # From 0 to twice the latency, so that the latency is the mean.
             return {"distribution": "uniform", "min": "0s", "max": duration_text(2 * options.latency_s)}
@@ -158,7 +159,7 @@ def _latency(options: MaelstromOptions) -> TomlTable:
             raise BadInput(f"--latency-dist: {problem}")
 
 
-def _workload(options: MaelstromOptions) -> TomlTable:
+def _workload_table(options: MaelstromOptions) -> TomlTable:
     table = {
         "kind": _workload_kind(options),
         "clients": options.clients,
@@ -196,7 +197,7 @@ def _options_without(workload: str, operation: str) -> TomlTable:
 
 
 def _rate(options: MaelstromOptions) -> float:
-    return RATE_PER_NODE * len(options.nodes) if options.rate is None else options.rate
+    return DEFAULT_RATE_PER_NODE * len(options.nodes) if options.rate is None else options.rate
 
 
 def _burst_size(options: MaelstromOptions) -> int:
@@ -211,14 +212,14 @@ def _client_timeout_s(options: MaelstromOptions) -> float:
     A client whose request a fault has lost should try again before the next fault starts. So the timeout is as long as
     the gap between two faults, within the limits above. lin-kv always gets the lower limit.
     """
-    minimum_s = max(MIN_TIMEOUT_LATENCIES * options.latency_s, MIN_TIMEOUT_S)
+    minimum_s = max(MIN_LATENCIES_PER_TIMEOUT * options.latency_s, MIN_CLIENT_TIMEOUT_S)
     if options.workload == "lin-kv":
         return minimum_s
-    gap_s = round(_slot_s(options), 3)
-    return min(MAX_TIMEOUT_S, max(minimum_s, gap_s))
+    gap_s = round(_nemesis_interval_s(options), 3)
+    return min(MAX_CLIENT_TIMEOUT_S, max(minimum_s, gap_s))
 
 
-def _slot_s(options: MaelstromOptions) -> float:
+def _nemesis_interval_s(options: MaelstromOptions) -> float:
     """Return how long each fault lasts, which is also the gap between two faults."""
     faults = untimed_faults(options.nemeses, len(options.nodes))
     return options.nemesis_interval_s or default_slot_s(len(faults), options.time_limit_s)

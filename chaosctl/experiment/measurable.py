@@ -35,7 +35,7 @@ WHY_MISSING = {
 
 def threshold_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
     """Return the error of each key of a threshold that selects nothing. The threshold's metric must exist."""
-    dimensions = scope.catalogue.metrics()[threshold.metric]
+    dimensions = scope.catalogue.dimensions_by_metric()[threshold.metric]
     errors = {
         "metric": _metric_error(scope, threshold.metric),
         "phase": _phase_error(scope, threshold, dimensions),
@@ -79,7 +79,7 @@ def _has_feature(scope: Scope, feature: Feature) -> bool:
         case Feature.PARTITION:
             return any(fault.kind == "partition" for fault in experiment.faults)
         case Feature.LEADER:
-            return pattern.leader_event is not None if pattern else scope.has_leader
+            return pattern.leader_event is not None if pattern else scope.can_ask_service_for_leader
         case Feature.PATTERN:
             return pattern is not None
         case Feature.MESSAGES:

@@ -18,7 +18,7 @@ gives better error messages.
 """
 
 import math
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
@@ -126,15 +126,18 @@ class TableWithOptions(Table):
     """A table with options, which its pattern or workload declares; load.py turns their durations into seconds."""
 
     options: dict[str, Any] = {}
-    _durations: frozenset[str] = PrivateAttr(frozenset())
+    _duration_names: frozenset[str] = PrivateAttr(frozenset())
 
-    def remember_durations(self, names: frozenset[str]) -> None:
-        """Record which options are durations, so that `written_options` can restore their units."""
-        self._durations = names
+    def with_options(self, options: dict[str, Any], duration_names: frozenset[str]) -> Self:
+        """Return a copy with these options. `written_options` gives a unit to those in `duration_names`."""
+        table = self.model_copy(update={"options": options})
+        table._duration_names = duration_names
+        return table
 
     def written_options(self) -> dict[str, Any]:
         """Return the options as a file writes them."""
-        return {key: _with_unit(value) if key in self._durations else value for key, value in self.options.items()}
+        durations = {name: _with_unit(value) for name, value in self.options.items() if name in self._duration_names}
+        return self.options | durations
 
 
 def _with_unit(value: object) -> object:
@@ -178,8 +181,8 @@ class RequestTable(Table):
     refused: list[int] = []
     """More statuses after which the service has certainly done nothing. A wrong entry makes a correct service fail."""
 
-    def methods(self) -> dict[str, str]:
-        """Return the path of each method that the file names; a checked request has one."""
+    def path_by_method(self) -> dict[str, str]:
+        """Return the HTTP methods that the file names. A valid request has exactly one."""
         return {method: path for method in HTTP_METHODS if (path := getattr(self, method)) is not None}
 
 
@@ -360,9 +363,9 @@ class SystemTable(TableWithOptions):
         return [name for name, service in self.all_services().items() if service.operations or service is self.service]
 
     def replicas(self) -> dict[str, list[str]]:
-        """Return the nodes of each service. A `once` program is no node."""
+        """Return the nodes of each service. A `once` program has none, and is left out."""
         if not self.services:
-            return {name: self.node_names() for name in self.all_services()}
+            return {SINGLE_SERVICE_NAME: self.node_names()} if self.service else {}
         nodes_by_service = {}
         for name, service in self.services.items():
             if service.once:
@@ -688,7 +691,7 @@ class QueryTable(Table):
     """The service to ask, if several could answer. Default for a `command`: the first program."""
 
     def sources(self) -> dict[str, str | list[str]]:
-        """Return each way to read that the file names; a checked query has one."""
+        """Return the keys of QUERY_SOURCES that the file sets, with their values. A valid query has exactly one."""
         return {key: source for key in QUERY_SOURCES if (source := getattr(self, key)) is not None}
 
 

@@ -34,28 +34,12 @@ ROUNDING_TOLERANCE = 1.0001
 MIN_NODES_FOR_GROUPS = 3
 """With fewer nodes, a minority is empty, and there is no ring."""
 
-LENGTH_FACTORS = (1.05, 1.3)
+OVERRUN_FACTORS = (1.05, 1.3)
 """The range of a fault's random length, relative to its window.
 
 Both factors are above 1, so a fault reaches a little into the next gap. The last fault is thus still active when the
 workload ends.
 """
-
-RESTART_SHARES = (0.0, 0.05, 0.15, 0.35)
-"""Times of the quick restarts, as shares of the window.
-
-A node that builds IDs from its start time repeats them if it starts twice within one tick of its clock. We do not know
-how coarse that clock is, so the times between the restarts differ.
-"""
-
-OUTAGE_SHARE = 0.55
-"""Start of the long outage, as a share of the window."""
-
-MAX_QUICK_RESTART_S = 0.1
-"""The longest time that a node is down in a quick restart."""
-
-MIN_KILL_SPACING_S = 0.1
-"""The least time between two kills, because a node must be up before it can be killed again."""
 
 
 class _Window(NamedTuple):
@@ -67,7 +51,7 @@ class _Window(NamedTuple):
 
 
 def untimed_faults(nemeses: Sequence[str], node_count: int) -> list[TomlTable]:
-    """Return the faults of these nemeses in order. The last one affects a single node. Raises BadInput."""
+    """Return the faults of these nemeses in the order of NEMESES. Raises BadInput for an unknown name."""
     for name in nemeses:
         if name not in NEMESES:
             raise BadInput(f"--nemesis: {unknown_name_text('nemesis', name, NEMESES)}")
@@ -142,8 +126,35 @@ def _timed_fault(fault: TomlTable, window: _Window) -> TomlTable:
     return fault | {
         "at": duration_text(window.start_s),
         "every": duration_text(window.period_s),
-        "duration": _random_length_above(window.length_s),
+        "duration": _slightly_longer_than(window.length_s),
     }
+
+
+def _slightly_longer_than(length_s: float) -> TomlTable:
+    low, high = OVERRUN_FACTORS
+    return _random_range(low * length_s, high * length_s)
+
+
+def _random_range(low_s: float, high_s: float) -> TomlTable:
+    return {"random": [duration_text(round(low_s, 3)), duration_text(round(high_s, 3))]}
+
+
+# The window of a crash holds several kills.
+
+QUICK_RESTART_POSITIONS = (0.0, 0.05, 0.15, 0.35)
+"""Times of the quick restarts, as shares of the window.
+
+A node that builds IDs from its start time repeats them if it starts twice within one tick of its clock. We do not know
+how coarse that clock is, so the times between the restarts differ.
+"""
+
+OUTAGE_POSITION = 0.55
+"""Start of the long outage, as a share of the window."""
+
+MAX_QUICK_DOWNTIME_S = 0.1
+
+MIN_KILL_SPACING_S = 0.1
+"""The least time between two kills, because a node must be up before it can be killed again."""
 
 
 def _timed_crashes(fault: TomlTable, window: _Window) -> list[TomlTable]:
@@ -160,24 +171,15 @@ def _timed_crashes(fault: TomlTable, window: _Window) -> list[TomlTable]:
     # A short window must hold all five kills too. At a sixth of its length apart, they leave a third for the outage.
     min_spacing_s = min(MIN_KILL_SPACING_S, window.length_s / 6)
     # The first two kills are the closest. A node is down for at most half of that time, and has the rest to start.
-    first_spacing_s = RESTART_SHARES[1] * window.length_s
-    short_downtime = _random_range(0.0, min(MAX_QUICK_RESTART_S, first_spacing_s / 2))
+    first_spacing_s = QUICK_RESTART_POSITIONS[1] * window.length_s
+    short_downtime = _random_range(0.0, min(MAX_QUICK_DOWNTIME_S, first_spacing_s / 2))
 
     crashes = []
-    for index, share in enumerate(RESTART_SHARES):
-        restart = crash_at(max(share * window.length_s, index * min_spacing_s), short_downtime)
+    for index, position in enumerate(QUICK_RESTART_POSITIONS):
+        restart = crash_at(max(position * window.length_s, index * min_spacing_s), short_downtime)
         restart["name"] = f"{fault['name']}-restarted-{index + 1}"
         crashes.append(restart)
 
-    outage_at_s = max(OUTAGE_SHARE * window.length_s, len(RESTART_SHARES) * min_spacing_s)
-    crashes.append(crash_at(outage_at_s, _random_length_above(window.length_s - outage_at_s)))
+    outage_at_s = max(OUTAGE_POSITION * window.length_s, len(QUICK_RESTART_POSITIONS) * min_spacing_s)
+    crashes.append(crash_at(outage_at_s, _slightly_longer_than(window.length_s - outage_at_s)))
     return crashes
-
-
-def _random_length_above(length_s: float) -> TomlTable:
-    low, high = LENGTH_FACTORS
-    return _random_range(low * length_s, high * length_s)
-
-
-def _random_range(low_s: float, high_s: float) -> TomlTable:
-    return {"random": [duration_text(round(low_s, 3)), duration_text(round(high_s, 3))]}

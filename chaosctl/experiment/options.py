@@ -23,8 +23,8 @@ from chaosctl.experiment.values import TomlTable, children, parse_duration
 
 def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> TomlTable:
     """Return the valid options with durations in seconds, and report the others."""
-    annotations = get_type_hints(struct, include_extras=True)
-    annotations = {name: annotations[name] for name in struct.__struct_fields__}
+    hints = get_type_hints(struct, include_extras=True)
+    annotations = {name: hints[name] for name in struct.__struct_fields__}
     valid_options = {}
     for key, value in options.items():
         option_path = (*path, key)
@@ -60,32 +60,41 @@ def reject_dates(value: object, path: KeyPath, diagnostics: Diagnostics) -> None
 
 def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
     """Return the value with durations in seconds, and report its errors."""
-    value_in_file = value
     if all(is_duration(member) for member in union_members(annotation)):
-        try:
-            value = parse_duration(value)
-        except ValueError as error:
-            diagnostics.add(path, str(error))
-            return value
+        return _convert_duration(annotation, value, path, diagnostics)
 
     # Convert the items of a list or table one by one, so that each error points to its item.
     for member in union_members(annotation):
-        if isinstance(value, list) and (inner_type := list_item_type(member)):
-            return [_convert(inner_type, item, (*path, index), diagnostics) for index, item in enumerate(value)]
-        if isinstance(value, dict) and (inner_type := dict_value_type(member)):
-            return {key: _convert(inner_type, item, (*path, key), diagnostics) for key, item in value.items()}
+        if isinstance(value, list) and (item_type := list_item_type(member)):
+            return [_convert(item_type, item, (*path, index), diagnostics) for index, item in enumerate(value)]
+        if isinstance(value, dict) and (item_type := dict_value_type(member)):
+            return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
 
+    if not _fits(annotation, value):
+        diagnostics.add(path, wrong_type_text(annotation, (), value))
+    elif isinstance(value, int | float) and value < 0:
+        diagnostics.add(path, f"must not be negative, and is {value}.")
+    return value
+
+
+def _convert_duration(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
+    """Return a duration in seconds, and report its errors. Any other value is returned as it is."""
+    try:
+        seconds = parse_duration(value)
+    except ValueError as error:
+        diagnostics.add(path, str(error))
+        return value
+    if not _fits(annotation, seconds):  # It has the right type and is not negative, so it can only be 0.
+        diagnostics.add(path, "must be more than 0.")
+    return seconds
+
+
+def _fits(annotation: Any, value: object) -> bool:
     try:
         msgspec.convert(value, annotation)
     except msgspec.ValidationError:
-        # If the value has changed, it is a duration that we parsed above. That has the right type and is not negative,
-        # so msgspec can only have rejected it for being 0.
-        is_zero = value is not value_in_file
-        diagnostics.add(path, "must be more than 0." if is_zero else wrong_type_text(annotation, (), value))
-    else:
-        if isinstance(value, int | float) and value < 0:
-            diagnostics.add(path, f"must not be negative, and is {value}.")
-    return value
+        return False
+    return True
 
 
 def _check_struct(struct: type[Any], valid_options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> None:

@@ -33,26 +33,24 @@ ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEY
 
 
 def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
-    """Read the files that the raw TOML names, and set its `code_folder`. Raises BadInput if one is missing."""
-    names = _files_at(data, ALL_KEYS)
-    if not names:
+    """Read the files that the raw TOML names. Raises BadInput if one is missing.
+
+    In `data`, this sets `code_folder`, and makes the file name in `system.service.kind` absolute.
+    """
+    files = _files_at(data, ALL_KEYS)
+    if not files:
         return UserCode()
-    folder = _code_folder(data, diagnostics.file, list(names.values()))
+    folder = _code_folder(data, diagnostics.file, list(files.values()))
     data["code_folder"] = str(folder)
 
-    # The file of a system is the exception. The adapter, a separate process beside each node, loads it. The adapter
-    # gets only the `kind` and not `code_folder`, so this name must be absolute.
-    for key, name in _files_at(data, SYSTEM_KEYS).items():
-        file = folder / name if os.path.isfile(folder / name) else Path(name)
-        names[key] = str(file.absolute())
-        data["system"]["service"]["kind"] = names[key]
+    for path, name in _files_at(data, SYSTEM_KEYS).items():
+        files[path] = _absolute_system_file(folder, name)
+        data["system"]["service"]["kind"] = files[path]
 
-    code = UserCode.read(folder, names.values())
-    for key, name in names.items():
+    code = UserCode.read(folder, files.values())
+    for path, name in files.items():
         if not code.has(name):
-            closest = nearest_name(name, [file.name for file in folder.glob("*.py")])
-            hint = f' Did you mean "{closest}"?' if closest else ""
-            diagnostics.add(key, f"no such file: {folder / name}.{hint}")
+            diagnostics.add(path, _missing_file_text(folder, name))
     diagnostics.raise_if_any()
     return code
 
@@ -61,32 +59,44 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
     """Return the catalogue with the files that the raw TOML names. Raises BadInput if one cannot be loaded."""
     patterns = _files_at(data, PATTERN_KEYS)
     checks = list(_files_at(data, CHECK_KEYS).values())
-    for key, name in patterns.items():
+    for path, name in patterns.items():
         for problem in _declaration_errors(name, catalogue):
-            diagnostics.add(key, f"{name}: {problem}")
-        checks += filter(is_user_file, catalogue.pattern(name).checks)
+            diagnostics.add(path, f"{name}: {problem}")
+        checks += filter(is_user_file, catalogue.load_pattern(name).checks)
     diagnostics.raise_if_any()
 
     for name in checks:
-        catalogue.check(name)  # Report its errors now, and not after the run.
+        catalogue.load_check(name)  # Report its errors now, and not after the run.
 
-    metrics = catalogue.metrics()
+    dimensions = catalogue.dimensions_by_metric()
     if own_metrics := _files_at(data, METRIC_KEYS):
         # The catalogue's mapping can look up a user's file, but does not list it. A plain dict lists these too.
-        metrics = {name: metrics[name] for name in (*metrics, *own_metrics.values())}
+        dimensions = {name: dimensions[name] for name in (*dimensions, *own_metrics.values())}
     return replace(
         catalogue,
         patterns=(*catalogue.patterns, *patterns.values()),
         faults=(*catalogue.faults, *_files_at(data, FAULT_KEYS).values()),
         workloads=(*catalogue.workloads, *_files_at(data, WORKLOAD_KEYS).values()),
         checks=(*catalogue.checks, *checks),
-        metrics=lambda: metrics,
+        dimensions_by_metric=lambda: dimensions,
     )
+
+
+def _absolute_system_file(folder: Path, name: str) -> str:
+    """Return the absolute path of a system's file. The process beside each node loads it, and has no `code_folder`."""
+    file = folder / name if os.path.isfile(folder / name) else Path(name)
+    return str(file.absolute())
+
+
+def _missing_file_text(folder: Path, name: str) -> str:
+    closest = nearest_name(name, [file.name for file in folder.glob("*.py")])
+    hint = f' Did you mean "{closest}"?' if closest else ""
+    return f"no such file: {folder / name}.{hint}"
 
 
 def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
     """Yield the errors in the workloads and checks that the user's pattern declares."""
-    pattern = catalogue.pattern(file)
+    pattern = catalogue.load_pattern(file)
     yield from _name_errors("workload", pattern.workloads, catalogue.workloads)
     yield from _name_errors("check", pattern.checks, catalogue.checks)
 
@@ -101,15 +111,15 @@ def _name_errors(noun: str, names: object, known_names: Sequence[str]) -> Iterat
             yield unknown_name_text(noun, name, known_names)
 
 
-def _code_folder(data: TomlTable, file: str, names: Sequence[str]) -> Path:
+def _code_folder(data: TomlTable, experiment_file: str, names: Sequence[str]) -> Path:
     """Return the absolute folder of the files."""
     declared_folder = Path(str(data.get("code_folder", ".")))
-    experiment_folder = Path(file).parent.resolve()
+    experiment_folder = Path(experiment_file).parent.resolve()
     if not declared_folder.is_absolute():
         return (experiment_folder / declared_folder).resolve()
     # chaosctl writes an absolute folder into the experiments that it saves. A user may copy such a file into another
     # checkout, as a regression test. It must then test the code beside it, and not the code at the old path.
-    are_files_beside = file != NO_FILE and all(os.path.isfile(experiment_folder / name) for name in names)
+    are_files_beside = experiment_file != NO_FILE and all(os.path.isfile(experiment_folder / name) for name in names)
     return experiment_folder if are_files_beside else declared_folder
 
 

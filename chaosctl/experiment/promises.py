@@ -12,10 +12,11 @@ from typing import NamedTuple
 
 
 class Promise(NamedTuple):
-    """The behaviour that a promise allows, and the workloads to which it applies. Empty means all workloads."""
+    """The behaviour that a promise allows, and the workloads to which it applies."""
 
     allows: str
-    workloads: tuple[str, ...] = ()
+    workloads: tuple[str, ...] | None = None
+    """None if it applies to every workload."""
 
 
 PROMISES = {
@@ -29,11 +30,11 @@ PROMISES = {
 
 def promises_for(workload: str) -> list[str]:
     """Return the names of the promises that fit a workload."""
-    return [name for name, promise in PROMISES.items() if not promise.workloads or workload in promise.workloads]
+    return [name for name, promise in PROMISES.items() if promise.workloads is None or workload in promise.workloads]
 
 
-def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:
-    """Return the checks for a service with these promises, or () if the workload's default checks apply.
+def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...] | None:
+    """Return the checks for a service with these promises, or None if the workload's default checks apply.
 
     The default check of "key-value" is strict, so a promise replaces it by a weaker one. The default checks of counters
     and queues already allow stale reads and duplicates. So there the absence of the promise adds a stricter check.
@@ -48,4 +49,4 @@ def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]
         case "queue" if "at-least-once" not in promises:
             return ("total-queue", "single-delivery")
         case _:
-            return ()
+            return None

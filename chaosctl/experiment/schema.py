@@ -64,7 +64,7 @@ OWN_FAULT_SCHEMA = {"type": "object", "properties": {"kind": OWN_FILE_SCHEMA}, "
 
 def schema(catalogue: Catalogue) -> Schema:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
-    faults = {name: catalogue.fault(name) for name in catalogue.faults}
+    faults = {name: catalogue.load_fault(name) for name in catalogue.faults}
     models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
     models += [Latency, *DISTRIBUTIONS.values()]
     definitions, name_of = _generate_definitions(models)
@@ -106,7 +106,7 @@ def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Cata
     """Let editors offer the catalogue's names where the model accepts any string, and allow units in thresholds."""
     properties[SystemTable]["pattern"] = _name_or_file(catalogue.patterns)
     properties[WorkloadTable]["kind"] = _name_or_file(catalogue.workloads)
-    properties[Threshold]["metric"] = _name_or_file(catalogue.metrics())
+    properties[Threshold]["metric"] = _name_or_file(catalogue.dimensions_by_metric())
     for key in ("min", "max"):
         properties[Threshold][key] = {"type": ["number", "string"]}
     for key in ("checks", "violates"):

@@ -1,19 +1,17 @@
 """Resolves the names in an experiment: nodes, clients, roles, servers, messages, events and operations.
 
-Every semantic check takes a `Scope`: the experiment, the names that it defines, and the place to report errors. For
-example, `scope.check_target("n7", path)` reports an unknown target if the system has only three nodes.
+Every semantic check takes a `Scope`: the experiment, the names that it defines, and the place to report errors. For a
+file with `pattern = "paxos"`, one of the protocols that chaosctl runs itself, and `nodes = 3`:
 
-What a file may name depends on its system. A *pattern* is a protocol that chaosctl runs itself, such as Raft. It
-declares its roles, messages and events, and may keep its data in *servers*: a database beside each node, or a message
-broker. Of the user's own nodes and services, chaosctl knows much less.
-
-`Selection` comes before the `Scope`: it finds the pattern and the workload, which the loader needs to read the rest.
+    scope.check_target("acceptor", path)    # Accepted: Paxos declares this role.
+    scope.check_target("n7", path)          # Reports an unknown target.
+    scope.check_target("leader", path)      # Reports that paxos has no leader.
 
 If the definition of some names is invalid, as in `nodes = "three"`, references to them are not checked. This avoids
 follow-up errors.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -23,9 +21,9 @@ from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import Experiment, SystemTable, is_client, means_clients
 from chaosctl.experiment.placement import find_serving_nodes
-from chaosctl.experiment.suggestions import find_misspelling, nearest_name, unknown_name_text
+from chaosctl.experiment.selection import Selection
+from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.values import TomlTable
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
@@ -38,36 +36,10 @@ GENERIC_TARGETS = ("random", "minority", "majority", "all")
 """Targets that every system has, resolved when the fault starts."""
 
 LEADER_TARGETS = ("leader", "leaders")
-"""Targets that only a system has whose leader chaosctl can tell."""
+"""Targets that are valid only if chaosctl can tell which node leads."""
 
 RESERVED_NODE_NAMES = (RUNNER, *MAELSTROM_SERVICES, *GENERIC_TARGETS, *LEADER_TARGETS, "rest", "clients")
 """Names that no node may have."""
-
-
-class Selection(msgspec.Struct, frozen=True):
-    """The pattern and workload that a file selects, read from the raw TOML so that other errors do not matter.
-
-    A misspelt name counts as the closest valid one, so that its options are checked too.
-    """
-
-    pattern: Pattern | None
-    workload: str | None
-    options: Mapping[str, type[Any]]
-    """The struct that declares the options, for the tables "system" and "workload"."""
-
-    @classmethod
-    def of(cls, data: TomlTable, catalogue: Catalogue) -> "Selection":
-        name = _selected_name(data, "system", "pattern", catalogue.patterns)
-        pattern = catalogue.pattern(name) if name else None
-        kind = _selected_name(data, "workload", "kind", catalogue.workloads)
-
-        options: dict[str, type[Any]] = {}
-        if pattern:
-            options["system"] = pattern.options
-            kind = kind or pattern.workloads[0]  # The first workload of a pattern is its default.
-        if kind:
-            options["workload"] = catalogue.workload_options(kind)
-        return cls(pattern, kind, options)
 
 
 class Scope(msgspec.Struct, frozen=True):
@@ -88,8 +60,7 @@ class Scope(msgspec.Struct, frozen=True):
     """The types of messages that the file may name. None for the user's own nodes, which may send any type."""
     workload: str | None
     operations: tuple[str, ...] | None
-    has_leader: bool = False
-    """Whether the system is a service that can be asked for its leader."""
+    can_ask_service_for_leader: bool
 
     @classmethod
     def of(
@@ -97,7 +68,6 @@ class Scope(msgspec.Struct, frozen=True):
     ) -> "Scope":
         system = experiment.system
         pattern = selection.pattern
-        kind = selection.workload
         system_class = find_system(system.service.kind if system.service else None, catalogue)
         return cls(
             experiment=experiment,
@@ -107,10 +77,15 @@ class Scope(msgspec.Struct, frozen=True):
             nodes=_node_names(system, diagnostics),
             roles=_role_names(pattern, experiment),
             messages=_message_types(pattern, system),
-            workload=kind,
-            operations=_operation_names(system, kind, catalogue),
-            has_leader=system_class.has_leader() if system_class else system.has_leader_request,
+            workload=selection.workload,
+            operations=_operation_names(system, selection.workload, catalogue),
+            can_ask_service_for_leader=system_class.has_leader() if system_class else system.has_leader_request,
         )
+
+    @property
+    def lacks_roles(self) -> bool:
+        """Whether the system is known to have no roles, like the user's own nodes."""
+        return self.roles == ()
 
     def servers(self) -> tuple[str, ...]:
         """Return the names of the pattern's external database servers and message broker."""
@@ -130,15 +105,11 @@ class Scope(msgspec.Struct, frozen=True):
         *,
         may_be_rest: bool = False,
         may_be_server: bool = False,
-        may_be_service: bool = False,
+        may_be_maelstrom_service: bool = False,
     ) -> None:
-        """Accept a node, a role, the leader, or one of GENERIC_TARGETS.
-
-        The flags also allow "rest" (the nodes that a fault does not name otherwise), one of `servers()`, and one of
-        MAELSTROM_SERVICES.
-        """
+        """Accept a node, a role, the leader, or one of GENERIC_TARGETS. "rest" means the nodes that are not named."""
         if word in MAELSTROM_SERVICES:
-            if not may_be_service:
+            if not may_be_maelstrom_service:
                 hint = "Only partitions and message faults can affect it."
                 self.diagnostics.add(path, f'"{word}" is a service. {hint}')
             return
@@ -169,21 +140,17 @@ class Scope(msgspec.Struct, frozen=True):
         elif word not in databases:
             self.diagnostics.add(path, unknown_name_text("database server", word, databases))
 
-    def check_endpoint(self, word: str, path: KeyPath, *, may_be_leader: bool = True) -> None:
-        """Accept a sender or receiver of messages: a node, a client, a role or one of MAELSTROM_SERVICES.
-
-        `may_be_leader` also allows the leader and "all".
-        """
-        if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader and word == "all"):
+    def check_endpoint(self, word: str, path: KeyPath, *, may_be_leader_or_all: bool = True) -> None:
+        """Accept a sender or receiver of messages: a node, a client, a role or one of MAELSTROM_SERVICES."""
+        if word in (*MAELSTROM_SERVICES, "clients") or (may_be_leader_or_all and word == "all"):
             return
-        if may_be_leader and self._means_leader(word):
+        if may_be_leader_or_all and self._means_leader(word):
             self._check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
         else:
-            self._check_node_or_role(
-                word, path, "node, client or role", (*LEADER_TARGETS, "all") if may_be_leader else ()
-            )
+            keywords = (*LEADER_TARGETS, "all") if may_be_leader_or_all else ()
+            self._check_node_or_role(word, path, "node, client or role", keywords)
 
     def check_node(self, word: str, path: KeyPath) -> None:
         """Accept only the name of a node."""
@@ -214,15 +181,15 @@ class Scope(msgspec.Struct, frozen=True):
             return
         role_class = self.pattern.roles[role]
         variants = [variant for variant in self.pattern.all_role_classes() if issubclass(variant, role_class)]
-        names = list(disk_points(*variants))  # A broken variant of the role may have writes of its own.
+        valid_calls = list(disk_points(*variants))  # A broken variant of the role may have writes of its own.
         if self.pattern.broker_role:  # The acknowledgement of a message in the broker is a point too.
-            names.append("acknowledge")
+            valid_calls.append("acknowledge")
 
         method, _, message = call.partition(".")
         if method in {"send", "reply", "rpc"} and message:
             self.check_message(message, path)
-        elif names and call not in names:
-            points = [f"{role}.{name}" for name in names]
+        elif valid_calls and call not in valid_calls:
+            points = [f"{role}.{name}" for name in valid_calls]
             self.diagnostics.add(path, unknown_name_text("point", f"{role}.{call}", points))
 
     def check_operation(self, word: str, path: KeyPath) -> None:
@@ -248,7 +215,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
         """Report a reference to the leader if chaosctl cannot tell which node leads."""
-        if self.has_leader:
+        if self.can_ask_service_for_leader:
             return
         is_users_system = self.pattern is None and self.roles is not None  # And not merely an unknown pattern.
         if is_users_system:
@@ -264,11 +231,11 @@ class Scope(msgspec.Struct, frozen=True):
         if self.nodes is None or self.diagnostics.has_error_at("system"):
             return
         # The default number of clients depends on the number of nodes that clients talk to.
-        serving = find_serving_nodes(self.experiment, self.pattern)
-        clients = max(self.experiment.workload.client_count(len(serving) or 1), len(serving))
+        node_count = len(find_serving_nodes(self.experiment, self.pattern))
+        client_count = max(self.experiment.workload.client_count(node_count or 1), node_count)
         number = int(word.removeprefix("c"))
-        if not 1 <= number <= clients and not self.diagnostics.has_error_at("workload", "clients"):
-            self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
+        if not 1 <= number <= client_count and not self.diagnostics.has_error_at("workload", "clients"):
+            self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{client_count}.")
 
     def _check_node_or_role(self, word: str, path: KeyPath, noun: str, keywords: Sequence[str]) -> None:
         """Accept a node or a role. The caller's other valid `keywords` only appear in the suggestion."""
@@ -284,7 +251,7 @@ class Scope(msgspec.Struct, frozen=True):
 def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
     """Return the `System` subclass for `system.service.kind`, or None if there is none."""
     exists = Path(kind).is_file() if is_user_file(kind) else kind in catalogue.systems
-    return catalogue.system(kind) if exists else None
+    return catalogue.load_system(kind) if exists else None
 
 
 def _node_names(system: SystemTable, diagnostics: Diagnostics) -> tuple[str, ...] | None:
@@ -318,16 +285,3 @@ def _message_types(pattern: Pattern | None, system: SystemTable) -> tuple[str, .
     if not operations:
         return None
     return (*operations, *(f"{name}_ok" for name in operations), "error")
-
-
-def _selected_name(data: TomlTable, table: str, key: str, names: Sequence[str]) -> str | None:
-    """Return the one of `names` at `table.key`, tolerating misspellings of the table, key and value."""
-    content = data.get(find_misspelling(table, data) or table)
-    if isinstance(content, list) and content:  # [[system]] instead of [system], which tables.py reports.
-        content = content[0]
-    if not isinstance(content, dict):
-        return None
-    word = content.get(find_misspelling(key, content) or key)
-    if not isinstance(word, str):
-        return None
-    return word if word in names else nearest_name(word, names)

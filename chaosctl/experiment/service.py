@@ -28,14 +28,18 @@ Transport = Literal["message", "streams", "packets"]
 class Interface(msgspec.Struct, frozen=True):
     """The operations that a workload sends to a service."""
 
-    fields: Mapping[str, tuple[str, ...]]
-    """The placeholders that each operation fills in, by the name of the operation."""
+    arguments_by_operation: Mapping[str, tuple[str, ...]]
+    """The placeholders that the workload fills in, such as "key" for "read"."""
     optional: tuple[str, ...] = ()
     """The operations that a service may lack."""
 
+    @property
+    def operations(self) -> tuple[str, ...]:
+        return tuple(self.arguments_by_operation)
+
     def fits(self, operations: set[str]) -> bool:
         """Return whether a service has all required operations, and no unknown ones."""
-        allowed_operations = set(self.fields)
+        allowed_operations = set(self.operations)
         required_operations = allowed_operations - set(self.optional)
         return required_operations <= operations <= allowed_operations
 

@@ -1,13 +1,13 @@
 """Fills in the keys that an experiment with the user's own service or node may omit.
 
-The operations determine the workload, and the workload determines the checks. For example, a service with `read` and
-`write` gets the workload "key-value", and so the check "linearizable". A `promise` in `[expect]` says that the service
-guarantees less, and selects weaker checks.
+Each default follows from those before it. For a file that has only a service with the operations `read` and `write`:
 
-A service without `[[faults]]` gets the *default plan* (default_plan.py). Its faults run *stepwise*: one at a time, with
-a wait for the recovery after each one.
+    workload.kind = "key-value"         # The workload that sends these operations.
+    expect.checks = ["linearizable"]    # Its check. `expect.promise` could select a weaker one.
+    faults = [...]                      # The default plan (default_plan.py), with the `duration` that it needs.
+    stepwise = true                     # The service must recover from each fault before the next one starts.
 
-A *system class* describes a server that chaosctl knows by its `kind`, such as etcd, and brings defaults of its own.
+If the service has a `kind`, such as "etcd", the class of that system brings defaults of its own.
 
 This runs on raw TOML before validation, so values of the wrong type are skipped here and reported later.
 """
@@ -73,12 +73,12 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     system = data["system"]
     system_class = None
     if "services" in system:
-        _add_server_defaults(system)
+        _add_server_start_timeouts(system)
         if "nodes" in system:
             diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
     else:
         system_class = find_system(system["service"].get("kind"), catalogue)
-        _add_system_defaults(data, system_class)
+        _add_single_service_defaults(data, system_class)
     if "services" in system or data["expect"].get("effects"):
         system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
@@ -87,12 +87,12 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
         network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
 
     is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
-    needs_plan = _omits_faults(data) and not is_ambiguous
-    _add_workload_defaults(data, system_class, needs_plan=needs_plan)
+    uses_default_plan = _omits_faults(data) and not is_ambiguous
+    _add_workload_defaults(data, system_class, uses_default_plan=uses_default_plan)
 
     if "eventual" in _promises(data):
         data.setdefault("settle", EVENTUAL_SETTLE_TIME)
-    if needs_plan:
+    if uses_default_plan:
         _add_default_plan(data, diagnostics)
     data.setdefault("duration", DEFAULT_DURATION)
 
@@ -107,13 +107,13 @@ def service_tables(system: TomlTable) -> list[TomlTable]:
     return [table for table in tables if isinstance(table, dict)]
 
 
-def _add_server_defaults(system: TomlTable) -> None:
+def _add_server_start_timeouts(system: TomlTable) -> None:
     for table in service_tables(system):
         if "kind" in table:
             table.setdefault("start_timeout", SERVER_START_TIMEOUT)
 
 
-def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> None:
+def _add_single_service_defaults(data: TomlTable, system_class: SystemClass | None) -> None:
     """Add the keys that follow from the service's `endpoints`, or from the class that its `kind` names."""
     system = data["system"]
     service = system["service"]
@@ -133,38 +133,39 @@ def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> N
 # `[workload]` and the checks that follow from it.
 
 
-def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, needs_plan: bool) -> None:
+def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, uses_default_plan: bool) -> None:
     """Add the kind of the workload, its mix of operations, and its checks."""
     system = data["system"]
     workload = data["workload"]
-    operations = next((table["operations"] for table in service_tables(system) if table.get("operations")), None)
+    operations = _first_operations(system)
     workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
     if data["expect"].get("effects"):
         workload.setdefault("kind", application.APPLICATION_WORKLOAD)
         workload.setdefault("rate", application.DEFAULT_RATE)
 
-    kind = workload.get("kind")
-    if not kind:
-        kind = system_class.workloads[0] if system_class else _infer_workload(operations)
-    if kind is None or kind not in INTERFACES:
+    workload_kind = workload.get("kind")
+    if not workload_kind:
+        workload_kind = system_class.workloads[0] if system_class else _infer_workload(operations)
+    if workload_kind is None or workload_kind not in INTERFACES:
         return
-    workload["kind"] = kind
+    workload["kind"] = workload_kind
     if isinstance(operations, dict):
-        _add_operation_mix(workload, operations, is_stepwise=bool(data.get("stepwise", needs_plan)))
+        is_stepwise = bool(data.get("stepwise", uses_default_plan))
+        _add_operation_mix(workload, operations, is_stepwise=is_stepwise)
 
-    checks = _default_checks(data, kind, system_class, needs_plan=needs_plan)
+    checks = _default_checks(data, workload_kind, system_class, uses_default_plan=uses_default_plan)
     data["expect"].setdefault("checks", list(checks))
 
 
 def _default_checks(
-    data: TomlTable, workload: str, system_class: SystemClass | None, *, needs_plan: bool
+    data: TomlTable, workload: str, system_class: SystemClass | None, *, uses_default_plan: bool
 ) -> tuple[str, ...]:
     """Return the checks of a service whose file names none."""
     checks = DEFAULT_CHECKS.get(workload, ())
     promises = _promises(data)
     # Promises can also make the checks stricter: a queue that does not promise "at-least-once" must deliver only once.
     # A file without any promise is held to that only if it is the user's own service under the default plan.
-    if promises or (needs_plan and system_class is None):
+    if promises or (uses_default_plan and system_class is None):
         checks = promised_checks(workload, promises) or checks
     if system_class and workload.startswith("txn-"):
         checks += _isolation_checks(data["system"]["service"], system_class)
@@ -213,7 +214,7 @@ def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
         plan = application.application_plan(system, timeout_s, promises, duration_s)
     else:
         plan = default_plan(nodes or ["n1"], timeout_s, promises, duration_s)
-    _use_plan(data, plan, diagnostics)
+    _add_faults_and_times(data, plan, diagnostics)
     if not nodes:
         data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.
 
@@ -225,7 +226,7 @@ def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
         data.setdefault("settle", "0s")
 
 
-def _use_plan(data: TomlTable, plan: DefaultPlan, diagnostics: Diagnostics) -> None:
+def _add_faults_and_times(data: TomlTable, plan: DefaultPlan, diagnostics: Diagnostics) -> None:
     if not plan.faults:
         diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
     data["faults"] = plan.faults
@@ -242,6 +243,14 @@ def _use_plan(data: TomlTable, plan: DefaultPlan, diagnostics: Diagnostics) -> N
 def _omits_faults(data: TomlTable) -> bool:
     """Return whether the file leaves the faults to chaosctl. A scripted workload gets none by default."""
     return "faults" not in data and "script" not in data["workload"]
+
+
+def _first_operations(system: TomlTable) -> object:
+    """Return the `operations` of the first service that has any, or None."""
+    for service in service_tables(system):
+        if service.get("operations"):
+            return service["operations"]
+    return None
 
 
 def _promises(data: TomlTable) -> list[str]:

@@ -1,33 +1,30 @@
-"""Semantic checks of services, and of the faults and network settings that a service cannot support.
+"""Semantic checks of the service in `[system.service]`, or of the named ones in `[system.services]`.
 
-A file has one of two forms: a single service in `[system.service]`, or several named ones in `[system.services]`.
-A service is defined in one of three ways: by the `kind` of a supported system, by a `start` command, or by the
-`endpoints` of running nodes. Each way allows different keys.
+One of three keys defines a service, and decides which other keys it may have:
 
-Commands and requests are templates with *placeholders*, such as `{key}` or `{db:5432}` (placeholders.py). The *fields*
-of a template are the placeholders that it may use.
+    kind = "etcd"                             # A system that chaosctl knows. It needs no commands or requests.
+    start = ["./kvd", "{listen:8080}"]        # The user's program, which chaosctl starts.
+    endpoints = ["http://10.0.0.1:8080"]      # The user's program, which already runs.
 
-Clients send the service's `operations`. Either their names fit a standard workload, such as `read` and `write`, or the
-file lists their *effects*: what each one must cause, such as a row in a table.
+Clients send a program's `operations`. Either their names fit a standard workload, as `read` and `write` do, or
+`[expect.effects]` says what each one must cause. service_fault_validation.py checks the faults of a service.
 """
 
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD, SERVER_PORTS, address_fields
-from chaosctl.experiment.fault_order import has_end
-from chaosctl.experiment.model import FaultTable, Match, ServiceTable, is_client
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, SERVER_PORTS, service_placeholders
+from chaosctl.experiment.model import ServiceTable, is_client
 from chaosctl.experiment.options import check_options
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.request_validation import check_placeholders, check_ready, check_request
 from chaosctl.experiment.scope import RESERVED_NODE_NAMES, Scope, find_system
-from chaosctl.experiment.service import INTERFACES, affects_clients, packet_settings
+from chaosctl.experiment.service import INTERFACES
+from chaosctl.experiment.service_fault_validation import check_service_faults, check_stepwise
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.masking import expand, references
-
-ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
 
 SINGLE_SERVICE_PATH: KeyPath = ("system", "service")
 
@@ -37,32 +34,14 @@ START_KEYS = ("start", "folder", "ready", "environment")
 HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "ca_file", "tls_name")
 """The keys that say how clients use a node."""
 
-SINGLE_SERVICE_KEYS = ("endpoints", "options", "network", "capture")
-"""The keys that concern a whole system, and so cannot differ between its services."""
-
-SERVER_KEYS = ("kind", "start_timeout")
-"""The only keys of a database or broker beside other services."""
-
-ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
-"""The only keys of a program that runs once, such as a migration."""
-
-RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
-"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
-
-MEMBER_FIELDS = ("address", "name", "number")
-"""The placeholders that the template in `member` may use."""
-
 HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
-
-_NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
-_NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
 
 
 def check_service(scope: Scope) -> None:
     """Report all errors that concern the service, including keys that need a service if there is none."""
     _check_promises(scope)
-    _check_stepwise(scope)
+    check_stepwise(scope)
     system = scope.experiment.system
     if system.environment and not any(service.start for service in system.all_services().values()):
         scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
@@ -76,21 +55,10 @@ def check_service(scope: Scope) -> None:
     if system.service is not None:
         _check_single_service(scope, system.service)
     if system.service is not None and system.service.kind is not None:
-        _check_kind(scope, system.service, system.service.kind)
+        _check_known_system(scope, system.service, system.service.kind)
     else:
         _check_programs(scope)
-
-    _check_packet_settings(scope)
-    _check_client_links(scope)
-    for number, fault in enumerate(scope.experiment.faults):
-        _check_fault(scope, fault, ("faults", number))
-
-
-def _check_client_links(scope: Scope) -> None:
-    """Report link rules that would duplicate the requests of clients."""
-    for number, rule in enumerate(scope.experiment.network.links):
-        if rule.duplicate and rule.selects_clients:
-            scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
+    check_service_faults(scope)
 
 
 def _check_promises(scope: Scope) -> None:
@@ -101,34 +69,29 @@ def _check_promises(scope: Scope) -> None:
         if experiment.expect.promise:
             scope.diagnostics.add(path, "needs [system.service].", at_key=True)
         return
-    valid = promises_for(experiment.workload.kind or "")
+    valid_names = promises_for(experiment.workload.kind or "")
     for name in experiment.expect.promises:
         if name not in PROMISES:
-            scope.diagnostics.add(path, unknown_name_text("promise", name, valid))
-        elif name not in valid:
+            scope.diagnostics.add(path, unknown_name_text("promise", name, valid_names))
+        elif name not in valid_names:
             advice = " Or set `times` of an effect." if experiment.expect.effects else ""
-            scope.diagnostics.add(path, f'"{name}" does not fit these operations. Valid: {join_names(valid)}.{advice}')
+            problem = f'"{name}" does not fit these operations. Valid: {join_names(valid_names)}.'
+            scope.diagnostics.add(path, problem + advice)
 
 
-def _check_stepwise(scope: Scope) -> None:
-    """Check that `stepwise` faults can run one at a time: each must start by itself, happen once, and end.
+# What differs between `[system.service]` and `[system.services]`
 
-    Trials (one request with one fault) are stepwise too, but have rules of their own in fault_validation.py.
-    """
-    if not scope.experiment.stepwise or scope.experiment.has_trials:
-        return
-    if not scope.experiment.system.has_services:
-        scope.diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
-        return
-    for number, fault in enumerate(scope.experiment.faults):
-        repeats = fault.every or fault.count
-        has_own_start = (fault.at or fault.when) and not fault.after
-        if repeats or not has_own_start or not has_end(scope, fault):
-            problem = "with `stepwise`, a fault needs `at` or `when`, a `duration`, and no `every`, `count` or `after`."
-            scope.diagnostics.add(("faults", number), problem, at_key=True)
+WHOLE_SYSTEM_KEYS = ("endpoints", "options", "network", "capture")
+"""The keys that concern a whole system, and so cannot differ between its services."""
 
+SERVER_KEYS = ("kind", "start_timeout")
+"""The only keys of a database or broker beside other services."""
 
-# What differs between the two forms
+ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
+"""The only keys of a program that runs once, such as a migration."""
+
+RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
+"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
 
 
 def _check_single_service(scope: Scope, service: ServiceTable) -> None:
@@ -156,7 +119,7 @@ def _check_named_service(scope: Scope, name: str, service: ServiceTable) -> None
         _reject_keys(scope, service, other_keys, path, f"cannot stand beside `{defining_key}`.")
     else:
         _reject_keys(
-            scope, service, SINGLE_SERVICE_KEYS, path, "is only for a system of one service, in [system.service]."
+            scope, service, WHOLE_SYSTEM_KEYS, path, "is only for a system of one service, in [system.service]."
         )
 
 
@@ -170,11 +133,11 @@ def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path:
 # A single service with a `kind`
 
 
-def _check_kind(scope: Scope, service: ServiceTable, kind: str) -> None:
+def _check_known_system(scope: Scope, service: ServiceTable, kind: str) -> None:
     """Check that `kind` names a system, and that this supports the network, nodes, options and workload."""
     diagnostics = scope.diagnostics
-    system = find_system(kind, scope.catalogue)
-    if system is None:
+    system_class = find_system(kind, scope.catalogue)
+    if system_class is None:
         problem = unknown_name_text("system", kind, scope.catalogue.systems)
         diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), problem)
         return
@@ -183,13 +146,13 @@ def _check_kind(scope: Scope, service: ServiceTable, kind: str) -> None:
     _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS), SINGLE_SERVICE_PATH, problem)
 
     # If the system's class names a network, the system works with no other.
-    network = system.defaults.get("network", service.network)
+    network = system_class.defaults.get("network", service.network)
     if service.network != network:
         diagnostics.add((*SINGLE_SERVICE_PATH, "network"), f'must be "{network}" for this system.')
-    if not system.is_cluster and scope.experiment.system.nodes != 1:
+    if not system_class.is_cluster and scope.experiment.system.nodes != 1:
         diagnostics.add(("system", "nodes"), f"must be 1: nodes of {kind} would not know each other.")
-    check_options(system.Options, service.options, (*SINGLE_SERVICE_PATH, "options"), diagnostics)
-    _check_supported_workloads(scope, system.__name__, system.workloads)
+    check_options(system_class.Options, service.options, (*SINGLE_SERVICE_PATH, "options"), diagnostics)
+    _check_supported_workloads(scope, system_class.__name__, system_class.workloads)
 
 
 def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[str, ...]) -> None:
@@ -205,11 +168,16 @@ def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[s
 
 # Programs, with `start` or `endpoints`
 
+MEMBER_PLACEHOLDERS = ("address", "name", "number")
+"""The placeholders that the template in `member` may use."""
+
+ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
+
 
 def _check_programs(scope: Scope) -> None:
     """Check each service that is the user's program, and the operations of those that clients use."""
     system = scope.experiment.system
-    check_placeholders(scope, system.environment, address_fields(system), ("system", "environment"))
+    check_placeholders(scope, system.environment, service_placeholders(system), ("system", "environment"))
     for name, service in system.all_services().items():
         if service.kind is None:
             _check_program(scope, service, system.path_of(name))
@@ -226,7 +194,7 @@ def _check_programs(scope: Scope) -> None:
 
 def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     for key in START_KEYS:
-        check_placeholders(scope, getattr(service, key), address_fields(scope.experiment.system), (*path, key))
+        check_placeholders(scope, getattr(service, key), service_placeholders(scope.experiment.system), (*path, key))
     check_ready(scope, service.ready, (*path, "ready"))
     _check_headers(scope, service, (*path, "headers"))
     _check_login_leader_and_setup(scope, service, path)
@@ -243,27 +211,29 @@ def _check_headers(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     if scope.experiment.workload.kind in HTTP_WORKLOADS:
         arguments: set[str] = set()
         for operation in service.operations:
-            arguments.update(_argument_fields(scope, operation))
-        check_placeholders(scope, service.headers, (*sorted(arguments), *_shared_fields(scope, service)), path)
+            arguments.update(_argument_placeholders(scope, operation))
+        check_placeholders(scope, service.headers, (*sorted(arguments), *_shared_placeholders(scope, service)), path)
 
 
 def _check_login_leader_and_setup(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     has_error = scope.diagnostics.has_error_at
-    fields = _shared_fields(scope, service)
+    extra_names = _shared_placeholders(scope, service)
     if service.login and not has_error(*path, "login"):
-        check_request(scope, service.login, fields=(), path=(*path, "login"))
+        check_request(scope, service.login, extra_names=(), path=(*path, "login"))
     if service.leader and not has_error(*path, "leader"):
-        check_request(scope, service.leader, fields, (*path, "leader"))
+        check_request(scope, service.leader, extra_names, (*path, "leader"))
     if not has_error(*path, "setup"):
         for number, request in enumerate(service.setup):
-            check_request(scope, request, fields, (*path, "setup", number))
+            check_request(scope, request, extra_names, (*path, "setup", number))
 
 
 def _check_member_template(scope: Scope, template: str, path: KeyPath) -> None:
     """Check the template for one node in a list such as `{members:7000}`."""
     for match in placeholders(template):
-        if match["name"] not in MEMBER_FIELDS:
-            scope.diagnostics.add(path, f"unknown placeholder {match[0]}.{suggestion(match['word'], MEMBER_FIELDS)}")
+        if match["name"] not in MEMBER_PLACEHOLDERS:
+            scope.diagnostics.add(
+                path, f"unknown placeholder {match[0]}.{suggestion(match['word'], MEMBER_PLACEHOLDERS)}"
+            )
     if "{address}" not in template:
         scope.diagnostics.add(path, 'must contain {address}, such as "{name}=http://{address}".')
 
@@ -296,27 +266,30 @@ def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str]) 
         scope.diagnostics.add(("system", "nodes"), f"must be {len(endpoints)}, one for each endpoint.")
 
 
+# The operations of a program, and the workload that sends them
+
+
 def _check_workload(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Check that the file names or implies a workload for services, and has valid requests for it."""
-    kind = scope.experiment.workload.kind
-    if kind is None:
+    workload = scope.experiment.workload.kind
+    if workload is None:
         _report_unknown_operations(scope, service, path)
-    elif kind in HTTP_WORKLOADS:
-        if kind in INTERFACES:
-            _check_interface(scope, service, kind, path)
+    elif workload in HTTP_WORKLOADS:
+        if workload in INTERFACES:
+            _check_interface(scope, service, workload, path)
         for name, request in service.operations.items():
-            if kind == APPLICATION_WORKLOAD or name in INTERFACES[kind].fields:
-                fields = (*_argument_fields(scope, name), *_shared_fields(scope, service))
-                check_request(scope, request, fields, (*path, name))
-    elif kind in scope.catalogue.workloads:  # validation.py reports an unknown one.
-        problem = f'a service cannot have the workload "{kind}". Valid: {join_names(tuple(INTERFACES))}.'
+            if workload == APPLICATION_WORKLOAD or name in INTERFACES[workload].operations:
+                extra_names = (*_argument_placeholders(scope, name), *_shared_placeholders(scope, service))
+                check_request(scope, request, extra_names, (*path, name))
+    elif workload in scope.catalogue.workloads:  # validation.py reports an unknown one.
+        problem = f'a service cannot have the workload "{workload}". Valid: {join_names(tuple(INTERFACES))}.'
         scope.diagnostics.add(("workload", "kind"), problem)
 
 
 def _report_unknown_operations(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Report operations that nothing could judge: they have no effects, and fit no workload."""
     advice = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
-    standard_names = sorted({name for interface in INTERFACES.values() for name in interface.fields})
+    standard_names = sorted({name for interface in INTERFACES.values() for name in interface.operations})
     unknown_names = [name for name in service.operations if name not in standard_names]
     misspelt_names = [name for name in unknown_names if nearest_name(name, standard_names)]
     for name in misspelt_names:
@@ -325,7 +298,7 @@ def _report_unknown_operations(scope: Scope, service: ServiceTable, path: KeyPat
     if misspelt_names:
         return
 
-    choices = "; ".join(f"{join_names(tuple(interface.fields))} ({name})" for name, interface in INTERFACES.items())
+    choices = "; ".join(f"{join_names(interface.operations)} ({name})" for name, interface in INTERFACES.items())
     problem = "do not fit together" if service.operations else "are missing"
     scope.diagnostics.add(path, f"{problem}. Choose those of one workload: {choices}. {advice}", at_key=True)
 
@@ -335,66 +308,22 @@ def _check_interface(scope: Scope, service: ServiceTable, workload: str, path: K
     interface = INTERFACES[workload]
     requests = service.operations
     for name in requests:
-        if name not in interface.fields:
+        if name not in interface.operations:
             scope.diagnostics.add((*path, name), f"{workload} has no such operation. Remove it.", at_key=True)
-    for name in interface.fields:
+    for name in interface.operations:
         # Clients send an optional operation if the workload's option of the same name gives it a share: `cas = 0.2`.
         is_sent = name not in interface.optional or scope.experiment.workload.options.get(name)
         if is_sent and name not in requests:
             scope.diagnostics.add(path, f"{name} is missing: clients of {workload} use it.", at_key=True)
 
 
-def _argument_fields(scope: Scope, operation: str) -> tuple[str, ...]:
+def _argument_placeholders(scope: Scope, operation: str) -> tuple[str, ...]:
     """Return the placeholders that the workload fills in for an operation."""
     interface = INTERFACES.get(scope.experiment.workload.kind or "")
-    return (*interface.fields.get(operation, ()), "id") if interface else ("id",)
+    return (*interface.arguments_by_operation.get(operation, ()), "id") if interface else ("id",)
 
 
-def _shared_fields(scope: Scope, service: ServiceTable) -> tuple[str, ...]:
+def _shared_placeholders(scope: Scope, service: ServiceTable) -> tuple[str, ...]:
     """Return the placeholders that every request after the login may have."""
-    addresses = address_fields(scope.experiment.system)
+    addresses = service_placeholders(scope.experiment.system)
     return ("token", *addresses) if service.login else addresses
-
-
-# Network and faults
-
-
-def _check_packet_settings(scope: Scope) -> None:
-    """Report settings such as `loss` if chaosctl does not carry the packets between the nodes."""
-    service = scope.experiment.system.service
-    for setting in packet_settings(scope.experiment):
-        if service is None:
-            problem = "cannot affect the TCP streams between services. Use a reset with `probability`."
-            scope.diagnostics.add(setting, problem)
-        elif service.endpoints and setting[0] != "faults":  # `_check_fault` has better advice for faults.
-            scope.diagnostics.add(setting, _NEEDS_START, at_key=True)
-        elif service.network == "streams":
-            scope.diagnostics.add(setting, 'needs network = "packets" in [system.service].', at_key=True)
-
-
-def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    """Report a fault that cannot affect a service.
-
-    Between the nodes of a single service, chaosctl sees only streams or packets. So a fault that names a message type
-    can only mean the requests of clients. In an application, chaosctl also sees the messages between the services.
-    """
-    service = scope.experiment.system.service
-    if service and service.endpoints and fault.kind != "command":
-        scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
-        return
-
-    match = getattr(fault, "match", None)
-    selects_messages = bool(match or getattr(fault, "message", None))
-    hits_single_messages = scope.experiment.is_application and selects_messages
-    if fault.kind == "reset" and affects_clients(fault) and not hits_single_messages:
-        scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
-    if fault.kind == "duplicate" and affects_clients(fault):
-        scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
-
-    if isinstance(match, Match) and match.message is None:
-        if scope.experiment.is_application:
-            meaning = 'a label such as "INSERT payments"'
-        else:
-            meaning = "a client's operation: chaosctl sees no single messages between the nodes of a service"
-        problem = f"needs `message`, {meaning}."
-        scope.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)

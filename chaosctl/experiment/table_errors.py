@@ -7,8 +7,8 @@
 Each mistake is reported once. The key in this example is not also reported as missing at the top of the file.
 """
 
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from pydantic.fields import FieldInfo
 
@@ -48,23 +48,32 @@ _MAIN_TABLES: dict[str, type[Table]] = {
 }
 """The tables to search when a key appears in the wrong one."""
 
-_MISSING_MESSAGES = {
+_MISSING_TOP_LEVEL_MESSAGES = {
     "name": 'is missing. Write name = "my-test" at the top of the file.',
     "duration": 'is missing. Write duration = "10s" at the top of the file.',
     "system": "is missing. Add a table [system].",
 }
-"""Messages for the required top-level keys."""
 
 
-class TableErrors:
-    """Adds errors to `diagnostics`. `options` maps "system" and "workload" to the names of their options."""
+class _Item(NamedTuple):
+    """A value in the file, with the type that it should have."""
 
-    def __init__(self, catalogue: Catalogue, diagnostics: Diagnostics, options: Mapping[str, Collection[str]]) -> None:
+    path: KeyPath
+    annotation: Any
+    value: Any
+
+
+class TableErrorReporter:
+    """Adds the errors in the tables of one file to `diagnostics`."""
+
+    def __init__(
+        self, catalogue: Catalogue, diagnostics: Diagnostics, option_names_by_table: Mapping[str, Collection[str]]
+    ) -> None:
         self.catalogue = catalogue
         self.diagnostics = diagnostics
-        self.options = options
-        self.misplaced: set[str] = set()
-        """Top-level keys that were found inside a table. They are not reported as missing too."""
+        self.option_names_by_table = option_names_by_table
+        self._misplaced_top_level_keys: set[str] = set()
+        """They were found inside a table, so they are not reported as missing too."""
 
     def correct_keys(self, model: type[Table], raw: TomlTable, path: KeyPath, valid_keys: list[str]) -> TomlTable:
         """Report unknown keys. Return the table with misspelt keys corrected and the other unknown keys removed."""
@@ -78,20 +87,20 @@ class TableErrors:
             if closest is None or closest in corrected or self._belongs_elsewhere(model, key, path):
                 self._report_unknown_key(model, key, path, valid_keys)
             else:
-                corrected = self.rename_key({**corrected, key: value}, key, closest, path)
+                corrected = self.correct_misspelt_key({**corrected, key: value}, key, closest, path)
         return corrected
 
-    def rename_key(self, raw: TomlTable, misspelt_key: str, key: str, path: KeyPath) -> TomlTable:
+    def correct_misspelt_key(self, raw: TomlTable, misspelt_key: str, key: str, path: KeyPath) -> TomlTable:
         """Report a misspelt key and correct it, so that its value is validated too."""
         problem = f"unknown key {short_toml_text(misspelt_key)}.{suggestion(misspelt_key, [key])}"
         self.diagnostics.add((*path, misspelt_key), problem, at_key=True)
-        self.diagnostics.misspelt[*path, key] = misspelt_key
+        self.diagnostics.misspelling_by_path[*path, key] = misspelt_key
         return {(key if name == misspelt_key else name): value for name, value in raw.items()}
 
     def _report_unknown_key(self, model: type[Table], key: str, path: KeyPath, valid_keys: list[str]) -> None:
         """Report an unknown key, and remember it if it belongs to the top of the file."""
         if path and _TOP_LEVEL in self._tables_with_key(model, key):
-            self.misplaced.add(key)
+            self._misplaced_top_level_keys.add(key)
         hint = self._unknown_key_hint(model, key, path, valid_keys)
         self.diagnostics.add((*path, key), f"unknown key {short_toml_text(key)}.{hint}", at_key=True)
 
@@ -101,8 +110,9 @@ class TableErrors:
         if path and _TOP_LEVEL in owners:
             table = path_text(path) if isinstance(path[-1], int) else f"[{path_text(path)}]"
             return f" It belongs to the top of the file, above the first [table], but is below {table}."
-        # A similar key of this table is a better guess than a key of another table. Only its own options come first.
-        if owners and (self._is_option(key, path) or nearest_name(key, valid_keys) is None):
+        # The best guess is an option of this table, then a similar key of this table, and then a key of another table.
+        has_similar_key = nearest_name(key, valid_keys) is not None
+        if owners and (self._is_option(key, path) or not has_similar_key):
             return f" It belongs to [{owners[0]}]."
         if faults := self._fault_kinds_with_key(model, key):
             kind = model.model_fields["kind"].default
@@ -112,7 +122,8 @@ class TableErrors:
     def _tables_with_key(self, model: type[Table], key: str) -> list[str]:
         """Return the names of the tables, other than `model`, in which this key would be valid."""
         tables = [name for name, table in _MAIN_TABLES.items() if table is not model and key in fields_by_key(table)]
-        return tables + [f"{name}.options" for name, options in self.options.items() if key in options]
+        option_tables = [f"{table}.options" for table, names in self.option_names_by_table.items() if key in names]
+        return tables + option_tables
 
     def _belongs_elsewhere(self, model: type[Table], key: str, path: KeyPath) -> bool:
         """Return whether a key is valid at the top of the file, among the options, or in another kind of fault."""
@@ -122,15 +133,17 @@ class TableErrors:
 
     def _is_option(self, key: str, path: KeyPath) -> bool:
         """Return whether a key is an option of this table. Then it is misplaced, and not misspelt."""
-        return key in self.options.get(path_text(path), ())
+        return key in self.option_names_by_table.get(path_text(path), ())
 
     def _fault_kinds_with_key(self, model: type[Table], key: str) -> list[str]:
         """If `model` is a fault, return the kinds of faults that have this key."""
         if not issubclass(model, FaultTable):
             return []
-        return [name for name in self.catalogue.faults if key in self.catalogue.fault(name).model_fields]
+        return [name for name in self.catalogue.faults if key in self.catalogue.load_fault(name).model_fields]
 
-    def report(self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: TomlTable, path: KeyPath) -> None:
+    def report_pydantic_error(
+        self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: TomlTable, path: KeyPath
+    ) -> None:
         """Report one entry of pydantic's `ValidationError.errors()` for the table at `path`.
 
         Its "loc" leads from the table to the invalid value: ("violates", 1) is the second item under that key.
@@ -146,39 +159,41 @@ class TableErrors:
             return
 
         # A key that the file has is "missing" only because its invalid value was reported and dropped.
-        is_reported = key in raw or (not path and key in self.misplaced)
+        is_reported = key in raw or (not path and key in self._misplaced_top_level_keys)
         if not is_reported:
-            self.diagnostics.add((*path, key), "is missing." if path else _MISSING_MESSAGES[key], at_key=True)
+            message = "is missing." if path else _MISSING_TOP_LEVEL_MESSAGES[key]
+            self.diagnostics.add((*path, key), message, at_key=True)
 
     def _report_invalid_value(self, error: Mapping[str, Any], field: FieldInfo, value: Any, path: KeyPath) -> None:
         """Report an error in a field's value, at the innermost item of a list or table that it concerns."""
-        error_path = path
-        annotation = field.annotation
-        for step in error["loc"][1:]:
-            inner_type = None
-            if isinstance(step, int) and isinstance(value, list):
-                inner_type = list_item_type(annotation)
-            elif isinstance(step, str) and isinstance(value, dict):
-                inner_type = dict_value_type(annotation)
-            if inner_type is None:
-                continue  # pydantic inserts the name of a union's member into the path.
-            error_path = (*error_path, step)
-            annotation = inner_type
-            value = value[step]
+        item = _innermost_item(_Item(path, field.annotation, value), error["loc"][1:])
 
         # Our validators raise ValueError with a finished message. All other errors are pydantic's own. For a union it
         # gives one error per member, and we give a single message that lists all members.
         is_from_our_validator = error["type"] == "value_error"
-        if not is_from_our_validator and self.diagnostics.has_error_at(*error_path):
+        if not is_from_our_validator and self.diagnostics.has_error_at(*item.path):
             return  # Already reported for another member of the union.
-        if not is_from_our_validator and len(union_members(annotation)) > 1:
-            message = wrong_type_text(annotation, field.metadata, value)
+        if not is_from_our_validator and len(union_members(item.annotation)) > 1:
+            message = wrong_type_text(item.annotation, field.metadata, item.value)
         else:
-            constraints = field.metadata if error_path == path else ()  # They limit the field, not its items.
-            message = pydantic_error_text(error, annotation, constraints)
-        self.diagnostics.add(error_path, message)
+            constraints = field.metadata if item.path == path else ()  # They limit the field, not its items.
+            message = pydantic_error_text(error, item.annotation, constraints)
+        self.diagnostics.add(item.path, message)
 
 
 def fields_by_key(model: type[Table]) -> dict[str, FieldInfo]:
     """Return the fields of a table by their keys in the file."""
     return {field.alias or name: field for name, field in model.model_fields.items()}
+
+
+def _innermost_item(item: _Item, steps: Sequence[str | int]) -> _Item:
+    """Follow the steps of pydantic's "loc" into the lists and tables within a value."""
+    for step in steps:
+        inner_type = None
+        if isinstance(step, int) and isinstance(item.value, list):
+            inner_type = list_item_type(item.annotation)
+        elif isinstance(step, str) and isinstance(item.value, dict):
+            inner_type = dict_value_type(item.annotation)
+        if inner_type is not None:  # Otherwise the step is the name of a union's member, which pydantic inserts.
+            item = _Item((*item.path, step), inner_type, item.value[step])
+    return item

@@ -4,8 +4,8 @@ A misspelt key is reported and then treated as the key that was meant. An invali
 default. So the result is always a complete `Experiment`, on which the later checks can look for more errors. If
 `diagnostics` has errors, it must not be run.
 
-A *model* is a pydantic class of model.py, and *raw* is a table as the TOML parser returns it. Faults and latencies have
-a *tag*, the key `kind` or `distribution`, which selects their model first: `kind = "crash"` selects the crash's class.
+Faults and latencies have a *tag*, a key that selects their pydantic class. So `{ kind = "crsh", at = "soon" }` gives
+two errors: the tag is reported and read as "crash", and then the class of a crash rejects `at`.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -18,7 +18,7 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import DISTRIBUTIONS, FaultTable, Latency, Table
 from chaosctl.experiment.suggestions import find_misspelling, nearest_name, unknown_name_text
-from chaosctl.experiment.table_errors import TableErrors, fields_by_key
+from chaosctl.experiment.table_errors import TableErrorReporter, fields_by_key
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.type_hints import dict_value_type, list_item_type, union_members, wrong_type_text
 from chaosctl.experiment.values import TomlTable, parse_duration, short_toml_text
@@ -31,24 +31,37 @@ class _SelectedModel(NamedTuple):
 
     model: type[Table]
     raw: TomlTable
-    is_known: bool
-    """False if the tag matches no model. Then `model` is the base class, and we cannot tell which keys are unknown."""
+    knows_all_keys: bool
+    """False if the tag matches no subclass, so that `model` is only the base class."""
+
+
+class _Tag(NamedTuple):
+    """The key that selects a subclass of `base_model`, and its valid values."""
+
+    key: str
+    noun: str
+    """What messages call its value."""
+    base_model: type[Table]
+    names: tuple[str, ...]
+    load_model: Callable[[str], type[Table]]
 
 
 class TableBuilder:
-    """Builds the tables of one file. `options` maps "system" and "workload" to the names of their options."""
+    """Builds the tables of one file."""
 
-    def __init__(self, catalogue: Catalogue, diagnostics: Diagnostics, options: Mapping[str, Collection[str]]) -> None:
+    def __init__(
+        self, catalogue: Catalogue, diagnostics: Diagnostics, option_names_by_table: Mapping[str, Collection[str]]
+    ) -> None:
         self.catalogue = catalogue
         self.diagnostics = diagnostics
-        self.errors = TableErrors(catalogue, diagnostics, options)
+        self.reporter = TableErrorReporter(catalogue, diagnostics, option_names_by_table)
 
     def build(self, model: type[T], raw: TomlTable, path: KeyPath = ()) -> T:
-        """Build a table and report its errors. Invalid fields get their default, or None if they have none."""
-        subclass, raw, is_known = self._select_model(model, raw, path)
+        """Build a table from parsed TOML, and report its errors. Invalid fields get their default or None."""
+        subclass, raw, knows_all_keys = self._select_model(model, raw, path)
         fields = fields_by_key(subclass)
-        if is_known:
-            raw = self.errors.correct_keys(subclass, raw, path, list(fields))
+        if knows_all_keys:
+            raw = self.reporter.correct_keys(subclass, raw, path, list(fields))
 
         # We build nested tables ourselves, so that each recovers from its own errors. pydantic then accepts them as
         # they are. TOML has no null, so None can only mean that a value was invalid and has been reported.
@@ -62,9 +75,9 @@ class TableBuilder:
 
         try:
             return cast("T", subclass.model_validate(values))
-        except ValidationError as errors:
-            for error in errors.errors(include_url=False):
-                self.errors.report(error, fields, raw, path)
+        except ValidationError as rejection:
+            for error in rejection.errors(include_url=False):
+                self.reporter.report_pydantic_error(error, fields, raw, path)
                 if error["loc"]:  # Otherwise it concerns the whole table.
                     values.pop(str(error["loc"][0]), None)
         return cast("T", _with_fallbacks(subclass, values))
@@ -72,38 +85,35 @@ class TableBuilder:
     def _select_model(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _SelectedModel:
         """Select the subclass of a tagged model. Other models stay as they are."""
         if model is FaultTable:
-            return self._select_by_tag(raw, (*path, "kind"), "fault", self.catalogue.faults, self.catalogue.fault)
-        if model is Latency:
-            return self._select_by_tag(
-                raw, (*path, "distribution"), "distribution", tuple(DISTRIBUTIONS), DISTRIBUTIONS.__getitem__
-            )
-        return _SelectedModel(model, raw, is_known=True)
-
-    def _select_by_tag(
-        self, raw: TomlTable, path: KeyPath, noun: str, names: tuple[str, ...], load: Callable[[str], type[Table]]
-    ) -> _SelectedModel:
-        """Select a model by the tag at `path`, or by the closest valid name if the tag is misspelt."""
-        key = str(path[-1])
-        misspelt_key = find_misspelling(key, raw)
-        if misspelt_key is not None:
-            raw = self.errors.rename_key(raw, misspelt_key, key, path[:-1])
-        tag = raw.get(key)
-        if isinstance(tag, str) and tag in names:
-            return _SelectedModel(load(tag), raw, is_known=True)
-
-        if tag is None:
-            self.diagnostics.add(path, f"is missing. Valid: {', '.join(sorted(names))}.", at_key=True)
-        elif not isinstance(tag, str):
-            self.diagnostics.add(path, wrong_type_text(str, (), tag))
+            tag = _Tag("kind", "fault", FaultTable, self.catalogue.faults, self.catalogue.load_fault)
+        elif model is Latency:
+            tag = _Tag("distribution", "distribution", Latency, tuple(DISTRIBUTIONS), DISTRIBUTIONS.__getitem__)
         else:
-            self.diagnostics.add(path, unknown_name_text(noun, tag, names))
-            closest = nearest_name(tag, names)
+            return _SelectedModel(model, raw, knows_all_keys=True)
+        return self._select_by_tag(tag, raw, path)
+
+    def _select_by_tag(self, tag: _Tag, raw: TomlTable, path: KeyPath) -> _SelectedModel:
+        """Select a model by the table's tag, or by the closest valid name if the tag is misspelt."""
+        misspelt_key = find_misspelling(tag.key, raw)
+        if misspelt_key is not None:
+            raw = self.reporter.correct_misspelt_key(raw, misspelt_key, tag.key, path)
+        name = raw.get(tag.key)
+        if isinstance(name, str) and name in tag.names:
+            return _SelectedModel(tag.load_model(name), raw, knows_all_keys=True)
+
+        tag_path = (*path, tag.key)
+        if name is None:
+            self.diagnostics.add(tag_path, f"is missing. Valid: {', '.join(sorted(tag.names))}.", at_key=True)
+        elif not isinstance(name, str):
+            self.diagnostics.add(tag_path, wrong_type_text(str, (), name))
+        else:
+            self.diagnostics.add(tag_path, unknown_name_text(tag.noun, name, tag.names))
+            closest = nearest_name(name, tag.names)
             if closest is not None:
-                return _SelectedModel(load(closest), {**raw, key: closest}, is_known=True)
+                return _SelectedModel(tag.load_model(closest), {**raw, tag.key: closest}, knows_all_keys=True)
 
         # The base class still checks the keys that all kinds share. The empty tag keeps pydantic from reporting it too.
-        base_model = FaultTable if key == "kind" else Latency
-        return _SelectedModel(base_model, {**raw, key: ""}, is_known=False)
+        return _SelectedModel(tag.base_model, {**raw, tag.key: ""}, knows_all_keys=False)
 
     def _build_value(self, field: FieldInfo, value: object, path: KeyPath) -> object:
         """Build the tables within a field's value. Return None if a table is required and the value is not one."""

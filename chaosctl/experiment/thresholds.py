@@ -22,7 +22,7 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
 
     for number, threshold in enumerate(thresholds):
         metric = threshold.get("metric") if isinstance(threshold, dict) else None
-        if isinstance(metric, str) and metric in catalogue.metrics():
+        if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
             _convert_bounds(threshold, catalogue.metric_unit(metric), ("expect", "thresholds", number), diagnostics)
 
 

@@ -24,19 +24,20 @@ from chaosctl.experiment.service_defaults import service_tables
 from chaosctl.experiment.toml import decode, parse, read_file
 from chaosctl.experiment.values import TomlTable, toml_assignments
 
-INHERITED_KEYS = ("system", "network", "recovery_timeout", "settle")
-"""The top-level keys that come from the application's file."""
+INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
+"""The keys that come from the application's file."""
 
 INHERITED_EXPECT_KEYS = ("effects", "outcomes", "pending", "deadline")
-"""The keys of `[expect]` that come from it."""
 
 CLIENT_TIMEOUT = "3s"
 """Longer than under load, because a trial often sends the first request to a program that has just started."""
 
 
-def trial_file(name: str, application: str, overrides: Sequence[str], fault: TomlTable | None, about: str = "") -> str:
-    """Return the text of a file with at most one trial. `about` is its description."""
-    keys = {"name": name, "description": about, "application": application, "set": list(overrides)}
+def trial_file(
+    name: str, application: str, overrides: Sequence[str], fault: TomlTable | None, description: str = ""
+) -> str:
+    """Return the text of a file with at most one trial."""
+    keys = {"name": name, "description": description, "application": application, "set": list(overrides)}
     lines = toml_assignments({key: value for key, value in keys.items() if value})
     if fault is not None:
         lines += ["", "[[faults]]", *toml_assignments(fault)]
@@ -88,7 +89,7 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
 
-    inherited = {key: value for key, value in application.items() if key in INHERITED_KEYS}
+    inherited = {key: value for key, value in application.items() if key in INHERITED_TOP_LEVEL_KEYS}
     inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT_KEYS}
     timeout = application.get("workload", {}).get("timeout", CLIENT_TIMEOUT)
     inherited["workload"] = {"rate": 0, "timeout": timeout}  # Clients send only the requests of the trials.

@@ -3,9 +3,6 @@
 They find errors in files whose types are correct, such as a role on a node that does not exist. Each check reports to
 `scope.diagnostics`. Required fields may be None here, if tables.py has already rejected their values. Many checks first
 ask `has_error_at`, so that one mistake gives only one message.
-
-A *pattern* is a protocol that chaosctl runs itself, such as Paxos. Its *placement* says which nodes have which of its
-roles. A *broken variant* is the pattern with a deliberate bug.
 """
 
 import re
@@ -41,14 +38,14 @@ def check_top_level(scope: Scope) -> None:
     if experiment.workload.timeout == 0:
         diagnostics.add(("workload", "timeout"), "must be more than 0.")
 
-    metrics = scope.catalogue.metrics()
+    metrics = scope.catalogue.dimensions_by_metric()
     for index, metric in enumerate(experiment.highlight or []):
         if metric not in metrics:
             diagnostics.add(("highlight", index), unknown_name_text("metric", metric, sorted(metrics)))
 
 
 def check_system(scope: Scope) -> None:
-    """Check the choice of pattern, command or service, and its nodes, roles and broken variant."""
+    """Check what is tested: a pattern (a built-in protocol such as Paxos), a command or a service, and its nodes."""
     system = scope.experiment.system
     diagnostics = scope.diagnostics
     pattern = scope.pattern
@@ -70,7 +67,7 @@ def check_network(scope: Scope) -> None:
         path: KeyPath = ("network", "links", number)
         for key, word in (("from", rule.source), ("to", rule.dest)):
             if word is not None:
-                scope.check_endpoint(word, (*path, key), may_be_leader=False)
+                scope.check_endpoint(word, (*path, key), may_be_leader_or_all=False)
         if rule.message is not None:
             scope.check_message(rule.message, (*path, "message"))
         has_effect = any(setting is not None for setting in (rule.latency, rule.loss, rule.duplicate))
@@ -83,14 +80,13 @@ def check_workload(scope: Scope) -> None:
     workload = scope.experiment.workload
     diagnostics = scope.diagnostics
     pattern = scope.pattern
-    kinds = scope.catalogue.workloads
+    known_workloads = scope.catalogue.workloads
     if workload.kind is None:
         if scope.experiment.system.command is not None and not diagnostics.has_error_at("workload", "kind"):
-            diagnostics.add(
-                ("workload", "kind"), f"is missing. Choose what clients do: {join_names(kinds)}.", at_key=True
-            )
-    elif workload.kind not in kinds:
-        diagnostics.add(("workload", "kind"), unknown_name_text("workload", workload.kind, kinds))
+            problem = f"is missing. Choose what clients do: {join_names(known_workloads)}."
+            diagnostics.add(("workload", "kind"), problem, at_key=True)
+    elif workload.kind not in known_workloads:
+        diagnostics.add(("workload", "kind"), unknown_name_text("workload", workload.kind, known_workloads))
     elif pattern is not None and workload.kind not in pattern.workloads and not is_user_file(workload.kind):
         supported = join_names(pattern.workloads)
         diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {supported}.')
@@ -124,7 +120,7 @@ def _check_system_choice(scope: Scope) -> None:
     """Require exactly one of `pattern`, `command`, `service` and `services`."""
     system = scope.experiment.system
     diagnostics = scope.diagnostics
-    names = scope.catalogue.patterns
+    patterns = scope.catalogue.patterns
     given_keys = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
     if system.services:
         given_keys.append("services")
@@ -133,9 +129,9 @@ def _check_system_choice(scope: Scope) -> None:
         problem = "a system has a pattern, a command or a service, and only one of them."
         diagnostics.add(("system", given_keys[1]), problem, at_key=True)
     elif not given_keys and not diagnostics.has_error_at("system"):
-        diagnostics.add(("system",), f"needs a pattern ({join_names(names)}), a command or a service.", at_key=True)
-    if system.pattern is not None and system.pattern not in names:
-        diagnostics.add(("system", "pattern"), unknown_name_text("pattern", system.pattern, names))
+        diagnostics.add(("system",), f"needs a pattern ({join_names(patterns)}), a command or a service.", at_key=True)
+    if system.pattern is not None and system.pattern not in patterns:
+        diagnostics.add(("system", "pattern"), unknown_name_text("pattern", system.pattern, patterns))
     if system.command is not None and not any(system.command):
         diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
 
@@ -187,8 +183,8 @@ def _check_quorums(scope: Scope) -> None:
     nodes = scope.nodes
     if pattern is None or pattern.quorum is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
-    hosts = pattern.place(list(nodes), system.roles)
-    voter_count = len(hosts[pattern.quorum_role] if pattern.quorum_role else nodes)
+    nodes_by_role = pattern.place(list(nodes), system.roles)
+    voter_count = len(nodes_by_role[pattern.quorum_role] if pattern.quorum_role else nodes)
     phase_1, phase_2 = pattern.options(**system.options).quorums(pattern.quorum(voter_count))
 
     path: KeyPath = ("system", "options")
@@ -244,13 +240,14 @@ def _check_roles(scope: Scope) -> None:
 
 
 def _check_placement(scope: Scope) -> None:
-    """Report a placement of roles with which the pattern cannot work."""
+    """Report an assignment of roles to nodes with which the pattern cannot work."""
     system = scope.experiment.system
     pattern = scope.pattern
     nodes = scope.nodes
     if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
-    for role, reason in pattern.placement_errors(list(nodes), pattern.place(list(nodes), system.roles)):
+    nodes_by_role = pattern.place(list(nodes), system.roles)
+    for role, reason in pattern.placement_errors(list(nodes), nodes_by_role):
         if role in system.roles:
             scope.diagnostics.add(("system", "roles", role), reason)
         else:  # The default placement follows from the nodes.
@@ -281,7 +278,7 @@ def _check_script(scope: Scope) -> None:
 def _check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     """Check that a threshold has consistent bounds, and selects a value that this experiment can measure."""
     diagnostics = scope.diagnostics
-    metrics = scope.catalogue.metrics()
+    metrics = scope.catalogue.dimensions_by_metric()
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
     if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:

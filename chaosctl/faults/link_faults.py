@@ -2,10 +2,9 @@
 
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
 
-The *ends* of a message are its sender and receiver. In a built-in pattern, a message is named by its type. An
-*application*, a user's own services, exchanges bytes over TCP. There a message is named by a *label* that chaosctl
-reads from the traffic, such as "COMMIT (INSERT orders)". Only the kinds that set `can_hit_one_message`, delay and
-reset, can pick such a message out of its stream.
+In a built-in pattern, the key `message` names a type of message. A user's own services exchange bytes over TCP, so
+there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay and reset
+can pick such a message out of its stream (`can_hit_one_message`).
 """
 
 from typing import Any, Literal, Self
@@ -65,8 +64,8 @@ class LinkFault(Fault):
 
     @model_validator(mode="after")
     def _check_one_selector(self) -> Self:
-        has_ends = self.source is not None or self.dest is not None
-        selectors = [self.target is not None, has_ends, self.match is not None]
+        has_from_or_to = self.source is not None or self.dest is not None
+        selectors = [self.target is not None, has_from_or_to, self.match is not None]
         if selectors.count(True) > 1:
             raise ValueError("choose messages either by `target`, by `from` and `to`, or by `match`.")
         if self.match is not None and self.message is not None:
@@ -99,16 +98,14 @@ class LinkFault(Fault):
             return "no node was leader"
 
         occurrence.details = self.details()
-        matches = self._select_messages(occurrence, control)
+        matches = self._aim_by_selector(occurrence, control)
         if matches is None:
             return "its target was empty"
 
         effect = Effect(matches)
-        # In an application, `message` names a label. The effect must then select the labelled messages inside the TCP
-        # streams (`is_aimed`), and not the segments of those streams.
         if control.has_labels and self.can_hit_one_message:
             occurrence.label = self.match.message if self.match else self.message
-            effect.is_aimed = occurrence.label is not None
+            effect.selects_by_label = occurrence.label is not None
         if self.match is not None:
             effect.skip = self.match.nth - 1
             effect.limit = self.match.count
@@ -144,53 +141,52 @@ class LinkFault(Fault):
             effect.delay = ConstantSampler(delay_s)
             occurrence.length_ns = to_ns(delay_s)
 
-    def _select_messages(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+    def _aim_by_selector(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         """Store the targets in `occurrence`, and return a filter for their messages. None means an empty target."""
         if self.match is not None:
-            return self._select_by_match(self.match, occurrence, control)
+            return self._aim_by_match(self.match, occurrence, control)
         if self.target is not None:
-            return self._select_by_target(self.target, occurrence, control)
-        return self._select_by_ends(occurrence, control)
+            return self._aim_by_target(self.target, occurrence, control)
+        return self._aim_by_from_and_to(occurrence, control)
 
-    def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+    def _aim_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         occurrence.targets = resolve_target(target, control)
         nodes = frozenset(occurrence.targets)
-        message = self.message
+        wanted_type = self.message
 
         def matches(source: str, dest: str, message_type: str) -> bool:
-            return (source in nodes or dest in nodes) and message in (None, message_type)
+            return (source in nodes or dest in nodes) and _is_of_type(message_type, wanted_type)
 
         return matches if nodes else None
 
-    def _select_by_ends(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+    def _aim_by_from_and_to(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
         sources = resolve_ends(self.source, control) if self.source is not None else None
         dests = resolve_ends(self.dest, control) if self.dest is not None else None
-        message = self.message
+        wanted_type = self.message
 
         def matches(source: str, dest: str, message_type: str) -> bool:
             return (
                 (sources is None or is_among(source, sources))
                 and (dests is None or is_among(dest, dests))
-                and message in (None, message_type)
+                and _is_of_type(message_type, wanted_type)
             )
 
+        occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
         if sources is not None:
             occurrence.details["from"] = sorted(sources)
         if dests is not None:
             occurrence.details["to"] = sorted(dests)
-        occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
 
-        # None stands for a key that was left out. An empty set is a key that matches nobody, so there is no target.
-        has_empty_end = frozenset() in (sources, dests)
-        return None if has_empty_end else matches
+        matches_nobody = sources == frozenset() or dests == frozenset()
+        return None if matches_nobody else matches
 
-    def _select_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> MessageFilter:
+    def _aim_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> MessageFilter:
         is_source = name_matcher(match.source, control)
         is_dest = name_matcher(match.dest, control)
 
         def matches(source: str, dest: str, message_type: str) -> bool:
-            return match.message in (None, message_type) and is_source(source) and is_dest(dest)
+            return _is_of_type(message_type, match.message) and is_source(source) and is_dest(dest)
 
         occurrence.targets = sort_nodes(target_names(match.source) + target_names(match.dest), control)
         return matches
@@ -275,7 +271,7 @@ class Reset(LinkFault):
     def impose(self, effect: Effect) -> None:
         """Affect only the TCP traffic between nodes, unless the fault aims at a label."""
         effect.reset = self.probability
-        if effect.is_aimed:
+        if effect.selects_by_label:
             return
         matches_link = effect.matches
 
@@ -294,6 +290,10 @@ class Bandwidth(LinkFault):
 
     def impose(self, effect: Effect) -> None:
         effect.bandwidth = float(self.bytes_per_second)
+
+
+def _is_of_type(message_type: str, wanted_type: str | None) -> bool:
+    return wanted_type is None or message_type == wanted_type
 
 
 def _counts_per_link(match: Match, control: Control) -> bool:

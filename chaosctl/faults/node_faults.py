@@ -47,9 +47,9 @@ class NodeFault(Fault):
         # A role as the target normally means all its replicas. But suppose that `target = "worker"`, and that a message
         # to or from one worker fired the trigger. Then the fault hits only that worker, and the others keep running.
         is_role = isinstance(self.target, str) and self.target in control.placement
-        replicas = _targets_at_message_ends(occurrence)
-        if is_role and replicas:
-            occurrence.targets = replicas[:1]
+        involved_replicas = _targets_involved_in_trigger(occurrence)
+        if is_role and involved_replicas:
+            occurrence.targets = involved_replicas[:1]
         return None if occurrence.targets else "its target matched no node"
 
     def details(self) -> dict[str, Any]:
@@ -75,6 +75,13 @@ class Crash(NodeFault):
     kill_after: Duration = Field(10.0, gt=0)
     """With `TERM`: time after which a service that has not ended is killed."""
 
+    @field_validator("disk", mode="before")
+    @classmethod
+    def _refuse_torn_tail(cls, disk: Any) -> Any:
+        if disk == "torn-tail":
+            raise ValueError("torn-tail is not supported: a sync is kept or lost as a whole. Use lose-tail.")
+        return disk
+
     @model_validator(mode="after")
     def _check_signal(self) -> Self:
         if self.signal == "TERM" and self.disk == "lose-unsynced":
@@ -88,13 +95,6 @@ class Crash(NodeFault):
     def pattern_only_key(self) -> str:
         return "disk" if self.disk == "lose-tail" else ""
 
-    @field_validator("disk", mode="before")
-    @classmethod
-    def _refuse_torn_tail(cls, disk: Any) -> Any:
-        if disk == "torn-tail":
-            raise ValueError("torn-tail is not supported: a sync is kept or lost as a whole. Use lose-tail.")
-        return disk
-
     def ends_after(self) -> Range | None:
         return self.restart_after
 
@@ -105,8 +105,8 @@ class Crash(NodeFault):
         kill takes.
         """
         why_no_target = super().aim(occurrence, control)
-        is_end_running = any(node in control.live() for node in _targets_at_message_ends(occurrence))
-        if occurrence.message and self.signal == "KILL" and is_end_running:
+        kills_sender_or_receiver = any(node in control.live() for node in _targets_involved_in_trigger(occurrence))
+        if occurrence.message and self.signal == "KILL" and kills_sender_or_receiver:
             occurrence.effect = Effect.on_message(occurrence.message.id, reset=1.0)
         return why_no_target
 
@@ -332,7 +332,7 @@ class Operator(NodeFault):
         return {"command": self.command, "arguments": self.arguments}
 
 
-def _targets_at_message_ends(occurrence: Occurrence) -> list[str]:
+def _targets_involved_in_trigger(occurrence: Occurrence) -> list[str]:
     """Return the targets that send or receive the message which fired the trigger, the sender first.
 
     An occurrence keeps that message only if it went between a user's services. Otherwise the list is empty.

@@ -65,14 +65,14 @@ class Nodes:
 
         damage = self._damage[node]
         damage.disk = max(damage.disk, disk, key=_DISK_SEVERITY.index)
-        damage.lost = max(damage.lost, lost)
+        damage.lost_syncs = max(damage.lost_syncs, lost)
 
     def restart(self, node: str, occurrence: Occurrence) -> None:
         """Start a node again, unless another crash keeps it down."""
-        _release(node, occurrence, self._crashes)
+        _end_hold(node, occurrence, self._crashes)
         if not self._crashes[node]:
             damage = self._damage.pop(node)
-            self.control.restart(node, damage.disk, damage.lost)
+            self.control.restart(node, damage.disk, damage.lost_syncs)
 
     def revive(self, node: str) -> None:
         """Start a node again that has exited because its disk failed, unless a crash keeps it down."""
@@ -104,7 +104,7 @@ class Nodes:
         """Resume a node, unless another fault pauses it or it has restarted meanwhile."""
         if occurrence not in self._pauses[node]:
             return
-        _release(node, occurrence, self._pauses)
+        _end_hold(node, occurrence, self._pauses)
         if not self._pauses[node]:
             self.control.resume(node)
             self._resend_impairments(node)
@@ -119,7 +119,7 @@ class Nodes:
 
     def free(self, server: str, occurrence: Occurrence) -> None:
         """Free a server's disk, unless another fault keeps it full."""
-        _release(server, occurrence, self._full_disks)
+        _end_hold(server, occurrence, self._full_disks)
         if not self._full_disks[server]:
             self.control.free(server)
 
@@ -129,7 +129,8 @@ class Nodes:
         """Send a control message that stays in force until repaired. Clocks combine; otherwise the latest wins."""
         self._impairments[node, type(message)].append(_Impairment(occurrence, message))
         if isinstance(message, Clock):
-            message = self._combine_clocks(node)
+            self._update_clock(node)
+            message = self._clocks[node].message()
         # A node that is down or paused gets the message later, from `_resend_impairments`.
         if node in self.control.live() and not self._pauses[node]:
             occurrence.affected.add(node)
@@ -137,39 +138,38 @@ class Nodes:
 
     def repair(self, node: str, occurrence: Occurrence, reset: Disk | Disconnect) -> None:
         """Undo `impair`: send `reset`, then the latest message of that type that is still in force."""
-        remaining = self._withdraw(node, occurrence, type(reset))
+        remaining = self._remove_impairment(node, occurrence, type(reset))
         self.control.send_control(node, reset)
         if remaining:
             self.control.send_control(node, remaining[-1].message)
 
     def repair_clock(self, node: str, occurrence: Occurrence) -> None:
         """Undo `impair` with a single message. A reset in between would make the clock jump twice."""
-        self._withdraw(node, occurrence, Clock)
-        self.control.send_control(node, self._combine_clocks(node))
+        self._remove_impairment(node, occurrence, Clock)
+        self._update_clock(node)
+        self.control.send_control(node, self._clocks[node].message())
 
-    def _withdraw(self, node: str, occurrence: Occurrence, kind: type[Message]) -> list[_Impairment]:
-        """Remove an occurrence's impairment, and return the others of its kind."""
-        remaining = [other for other in self._impairments[node, kind] if other.occurrence is not occurrence]
-        self._impairments[node, kind] = remaining
+    def _remove_impairment(self, node: str, occurrence: Occurrence, message_type: type[Message]) -> list[_Impairment]:
+        """Remove an occurrence's impairment, and return the others of the same type."""
+        remaining = [other for other in self._impairments[node, message_type] if other.occurrence is not occurrence]
+        self._impairments[node, message_type] = remaining
         return remaining
 
-    def _combine_clocks(self, node: str) -> Clock:
-        """Update the machine's clock from its active faults, and return the message that sets the node's clock."""
+    def _update_clock(self, node: str) -> None:
         faults = [message for _, message in self._impairments[node, Clock] if isinstance(message, Clock)]
-        self._clocks[node].set(faults, self.control.now_ns())
-        return self._clocks[node].message()
+        self._clocks[node].replace_faults(faults, self.control.now_ns())
 
     def _resend_impairments(self, node: str) -> None:
-        """Send a running node the impairment of each kind that is in force."""
-        for (name, kind), impairments in self._impairments.items():
-            if name == node and impairments and node in self.control.live():
+        """Send a running node the impairment of each type that is in force."""
+        for (impaired_node, message_type), impairments in self._impairments.items():
+            if impaired_node == node and impairments and node in self.control.live():
                 latest = impairments[-1]
                 latest.occurrence.affected.add(node)
-                message = self._clocks[node].message() if kind is Clock else latest.message
+                message = self._clocks[node].message() if message_type is Clock else latest.message
                 self.control.send_control(node, message)
 
 
-def _release(node: str, occurrence: Occurrence, holders: _Holders) -> None:
+def _end_hold(node: str, occurrence: Occurrence, holders: _Holders) -> None:
     """Remove an occurrence's hold on a node. Those that outlast it now count as having affected the node."""
     holders[node].remove(occurrence)
     for other in holders[node]:
@@ -184,11 +184,10 @@ class _Impairment(NamedTuple):
 
 
 class _DiskDamage(msgspec.Struct):
-    """What a crashed node will find on its disk when it restarts. The fields are those of `Crash`."""
+    """What a crashed node will find on its disk when it restarts."""
 
     disk: DiskAfterCrash = "keep"
-    lost: int = 0
-    """How many of the last syncs the disk forgets."""
+    lost_syncs: int = 0
 
 
 class _MachineClock(msgspec.Struct):
@@ -203,8 +202,7 @@ class _MachineClock(msgspec.Struct):
     """Seconds that the clock had gained at `since_ns`, without the offset."""
     since_ns: int = 0
 
-    def set(self, faults: list[Clock], now_ns: int) -> None:
-        """Replace the active clock faults."""
+    def replace_faults(self, faults: list[Clock], now_ns: int) -> None:
         self.drifted = self.drifted_at(now_ns)
         self.since_ns = now_ns
         self.offset = sum(fault.offset for fault in faults)

@@ -9,7 +9,7 @@ Groups, `bridge` and `ring` follow Jepsen's nemeses `complete-grudge`, `bridge` 
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from typing import Literal, Self
+from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
@@ -22,6 +22,15 @@ from chaosctl.network.effect import Effect
 
 Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""
+
+
+class _Layout(NamedTuple):
+    """A partition, resolved to nodes."""
+
+    cuts: list[Cut]
+    targets: Sequence[str] = ()
+    sides: Sequence[list[str]] = ()
+    """The groups of nodes, if there are several and no node is in two of them."""
 
 
 class Partition(Fault):
@@ -73,52 +82,50 @@ class Partition(Fault):
         if any(is_leader_missing(target, control) for target in (group_members, self.target, self.source, self.dest)):
             return "no node was leader"
 
-        if self.groups is not None:
-            self._split(occurrence, resolve_groups(self.groups, control), control)
-        elif self.shape == "one-way":
-            self._block_one_way(occurrence, control)
-        elif self.shape == "ring":
-            occurrence.cuts = _as_lists(ring_cuts(_shuffled(list(control.nodes), control)))
-        else:
-            self._shape_around_target(occurrence, control)
-
+        layout = self._lay_out(control)
+        occurrence.targets = list(layout.targets)
+        occurrence.groups = list(layout.sides)
+        occurrence.cuts = [[source, dest] for source, dest in layout.cuts]
         occurrence.details = {"shape": self.shape or "groups"}
-        occurrence.effect = _blocking_effect(occurrence, control)
-        return None if occurrence.cuts else "it had no link to block"
+        occurrence.effect = _blocking_effect(layout, control)
+        return None if layout.cuts else "it had no link to block"
 
-    def _split(self, occurrence: Occurrence, groups: list[list[str]], control: Control) -> None:
-        """Block the links between groups, and record the groups as sides if no node is in two of them."""
-        occurrence.groups = _disjoint_sides(groups, control)
-        occurrence.cuts = _as_lists(cuts_between(groups))
+    def _lay_out(self, control: Control) -> _Layout:
+        if self.groups is not None:
+            groups = resolve_groups(self.groups, control)
+            return _Layout(cuts_between(groups), sides=_disjoint_sides(groups, control))
+        if self.shape == "one-way":
+            return self._lay_out_one_way(control)
+        if self.shape == "ring":
+            return _Layout(ring_cuts(_shuffled(list(control.nodes), control)))
+        return self._lay_out_around_target(control)
 
-    def _block_one_way(self, occurrence: Occurrence, control: Control) -> None:
+    def _lay_out_one_way(self, control: Control) -> _Layout:
         """Block one direction. A missing `from` or `to` means all other nodes."""
-        receivers = "rest" if self.dest is None else self.dest
+        dest = "rest" if self.dest is None else self.dest
         if self.source is None:
-            dests = resolve_target(receivers, control)
-            sources = resolve_target("rest", control, taken=dests)
+            receivers = resolve_target(dest, control)
+            senders = resolve_target("rest", control, taken=receivers)
         else:
-            sources = resolve_target(self.source, control)
-            dests = resolve_target(receivers, control, taken=sources)
-        occurrence.targets = sources
-        occurrence.cuts = _as_lists(one_way_cuts(sources, dests))
+            senders = resolve_target(self.source, control)
+            receivers = resolve_target(dest, control, taken=senders)
+        return _Layout(one_way_cuts(senders, receivers), targets=senders)
 
-    def _shape_around_target(self, occurrence: Occurrence, control: Control) -> None:
+    def _lay_out_around_target(self, control: Control) -> _Layout:
         """Build one of the shapes that have a target. The other nodes take their places in random order."""
-        targets = resolve_target(self.target if self.target is not None else "random", control)
-        occurrence.targets = targets
+        targets = resolve_target("random" if self.target is None else self.target, control)
         if not targets:
-            return
+            return _Layout(cuts=[])
         others = _shuffled([node for node in control.nodes if node not in targets], control)
-        match self.shape:
-            case "isolate":
-                self._split(occurrence, resolve_groups([[node] for node in targets], control), control)
-            case "chain":
-                occurrence.cuts = _as_lists(chain_cuts([*targets, *others]))
-            case "bridge":
-                occurrence.cuts = _as_lists(bridge_cuts(targets[0], [*targets[1:], *others]))
-            case "star":
-                occurrence.cuts = _as_lists(star_cuts(targets[0], [*targets[1:], *others]))
+
+        if self.shape == "isolate":
+            groups = resolve_groups([[node] for node in targets], control)
+            return _Layout(cuts_between(groups), targets, sides=_disjoint_sides(groups, control))
+        if self.shape == "chain":
+            return _Layout(chain_cuts([*targets, *others]), targets)
+        centre, *outer_nodes = targets + others
+        cuts_around = bridge_cuts if self.shape == "bridge" else star_cuts
+        return _Layout(cuts_around(centre, outer_nodes), targets)
 
 
 # The blocked links of each shape.
@@ -170,18 +177,18 @@ def chain_cuts(nodes: Sequence[str]) -> list[Cut]:
 # From blocked links to the effect on messages.
 
 
-def _blocking_effect(occurrence: Occurrence, control: Control) -> Effect:
+def _blocking_effect(layout: _Layout, control: Control) -> Effect:
     """Return the effect that blocks the links of a partition.
 
     The cuts do not name clients. So a client counts as its *home*, the node that it talks to.
     """
-    cuts = frozenset((source, dest) for source, dest in occurrence.cuts)
-    without_services = _cut_off_from_services(occurrence)
+    cuts = frozenset(layout.cuts)
+    nodes_without_services = _cut_off_from_services(layout)
     home = control.home
 
     def matches(source: str, dest: str, _message_type: str) -> bool:
         link = (home(source) or source, home(dest) or dest)
-        return link in cuts or (source in without_services and dest in MAELSTROM_SERVICES)
+        return link in cuts or (source in nodes_without_services and dest in MAELSTROM_SERVICES)
 
     return Effect(matches, cut=True)
 
@@ -198,7 +205,7 @@ def _disjoint_sides(groups: list[list[str]], control: Control) -> list[list[str]
     return sides if are_disjoint and len(sides) > 1 else []
 
 
-def _cut_off_from_services(occurrence: Occurrence) -> frozenset[str]:
+def _cut_off_from_services(layout: _Layout) -> frozenset[str]:
     """Return the nodes whose requests to Maelstrom's services, such as the store `lin-kv`, are lost.
 
     The services are on the side of the largest group, so these are the nodes of all other groups. If the fault names a
@@ -207,16 +214,12 @@ def _cut_off_from_services(occurrence: Occurrence) -> frozenset[str]:
     Only requests are lost, and answers still arrive. So the partition never hides a request that was carried out, and a
     node that asks again after a timeout does not do the same thing twice.
     """
-    if not occurrence.groups or any(end in MAELSTROM_SERVICES for cut in occurrence.cuts for end in cut):
+    names_a_service = any(end in MAELSTROM_SERVICES for cut in layout.cuts for end in cut)
+    if not layout.sides or names_a_service:
         return frozenset()
-    largest = max(reversed(occurrence.groups), key=len)  # Of equal groups, the last one.
-    return frozenset(node for side in occurrence.groups if side is not largest for node in side)
+    largest = max(reversed(layout.sides), key=len)  # Of equal groups, the last one.
+    return frozenset(node for side in layout.sides if side is not largest for node in side)
 
 
 def _shuffled(nodes: list[str], control: Control) -> list[str]:
     return control.random.sample(nodes, len(nodes))
-
-
-def _as_lists(cuts: list[Cut]) -> list[list[str]]:
-    """Return the cuts as faults.jsonl stores them."""
-    return [[source, dest] for source, dest in cuts]

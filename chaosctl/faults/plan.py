@@ -48,12 +48,11 @@ class PlannedFault(msgspec.Struct, eq=False):
 
     fault: Fault
     name: str
-    delay_ns: int
+    arm_after_ns: int
     """Time from the origin until the trigger is armed."""
     windows: list[Window]
     """The windows that have not opened yet."""
-    has_begun: bool = False
-    """Whether the origin has passed."""
+    has_origin_passed: bool = False
     trigger: Trigger | None = None
     """Set once its `when` is armed."""
     hold: Hold | None = None
@@ -81,8 +80,8 @@ class Window(msgspec.Struct, frozen=True):
 
 
 def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:
-    delay_ns = _draw_ns(fault.at, random) or 0
-    start_ns = 0 if fault.when is not None else delay_ns  # With a trigger, `at` delays the arming instead.
+    at_ns = _draw_ns(fault.at, random) or 0
+    start_ns = at_ns if fault.when is None else 0  # With a trigger, `at` delays the arming instead.
     windows = [_draw_window(fault, start_ns, random)]
 
     # Without `every`, all windows have the same start. A trigger then opens one of them each time that it fires.
@@ -91,7 +90,7 @@ def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> Planne
     while len(windows) < count and start_ns < load_ns:
         start_ns += _draw_ns(fault.every, random) or 0
         windows.append(_draw_window(fault, start_ns, random))
-    return PlannedFault(fault, name, delay_ns, windows)
+    return PlannedFault(fault, name, arm_after_ns=at_ns, windows=windows)
 
 
 def _draw_window(fault: Fault, start_ns: int, random: Random) -> Window:
@@ -100,6 +99,6 @@ def _draw_window(fault: Fault, start_ns: int, random: Random) -> Window:
     return Window(start_ns, length_ns, ends_after_ns)
 
 
-def _draw_ns(moment: Range | None, random: Random) -> int | None:
+def _draw_ns(time_range: Range | None, random: Random) -> int | None:
     """Choose a time in a range. A key that the experiment leaves out gives None."""
-    return None if moment is None else to_ns(moment.draw(random))
+    return None if time_range is None else to_ns(time_range.draw(random))

@@ -1,17 +1,15 @@
 """Starts and ends the faults of a run.
 
-A fault starts at a planned time, or when its *trigger* fires, for example at a certain message. A trigger is *armed*
-while it watches for that. The fault is then due for a period, its *window*. Each window can produce one *occurrence*,
-one application of the fault to its target. The steps in brackets are only for faults with a trigger:
+Take a crash of the leader with `at = "1s"` and `duration = "3s"`. Its *window*, the period in which it is due, opens at
+1 s. If no node leads yet, the schedule tries again after each event. Once there is a leader, it logs the *occurrence*
+and applies it, and at 4 s it ends it. A fault with a trigger (`when`) first takes the steps in brackets:
 
     _schedule --> (_arm --> _fire -->) _open_window --> _apply_or_wait --> _apply --> _end
 
-If the fault has no target yet, such as a leader, it tries again after each event until the window closes. Each
-occurrence is logged before it is applied. When the workload ends, all faults end, and those that never happened are
-logged with the reason.
+When the workload ends, all faults end, and those that never happened are logged with the reason.
 
 A crash or stall at a *point*, a named step in a node's code, takes another path. The runner would react too late, so
-`_arm_point` tells the node in advance. The node acts by itself, and `saw_point` then records the occurrence.
+`_arm_to_act` tells the node in advance. The node acts by itself, and `saw_point` then records the occurrence.
 """
 
 from __future__ import annotations
@@ -30,6 +28,7 @@ from chaosctl.faults.plan import PlannedFault, Window, plan_faults
 from chaosctl.faults.points import PointPass, TriggerPoint, self_acting_nodes
 from chaosctl.faults.triggers import SeenLabels, Trigger
 from chaosctl.history.records import EventRow, FaultPhase, FaultRow
+from chaosctl.network.effect import Effect
 from chaosctl.network.labelled import LabelledMessage
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
@@ -52,18 +51,18 @@ class Schedule:
         self._faults = cast("Sequence[Fault]", faults)  # The loader has built them from `FAULTS`.
         self.wanted_types = _awaited_messages(self._faults)
         self._control = control
-        self._record = record
+        self._write_row = record
         self._load_ns = load_ns
         self._nodes = Nodes(control)
 
         self._planned: list[PlannedFault] = []
         self._armed: list[PlannedFault] = []  # Faults whose trigger can still fire.
-        self._at_points: dict[PointPass, _ScheduledOccurrence] = {}  # Nodes will start these by themselves.
+        self._left_to_nodes: dict[PointPass, _ScheduledOccurrence] = {}  # Nodes will start these by themselves.
         self._without_target: list[_ScheduledOccurrence] = []  # Due, but waiting for a target.
         self._active: dict[int, _ScheduledOccurrence] = {}  # By number, in the order in which they began.
-        self._labels = SeenLabels()
+        self._seen_labels = SeenLabels()
         self._occurrence_numbers = count()
-        self._is_over = False
+        self._has_load_ended = False
 
     # Calls from the runner.
 
@@ -107,7 +106,7 @@ class Schedule:
 
     def saw_labelled(self, message: LabelledMessage) -> None:
         """Report a message between a user's services, in place of `saw_message`. The runner reports all of these."""
-        self._labels.add(message.label)
+        self._seen_labels.add(message.label)
         self._notify_triggers(lambda trigger: trigger.saw_labelled(message), message.source, message)
 
     def saw_event(self, event: EventRow) -> None:
@@ -120,18 +119,10 @@ class Schedule:
 
     def saw_point(self, node: str, point: str, nth: int) -> None:
         """Report that a node has reached an armed point for the `nth` time."""
-        occurrence = self._at_points.pop(PointPass(node, point, nth), None)
-        if occurrence is not None:  # The node has crashed or stalled by itself.
-            occurrence.closes_ns = self._closing_time_ns(occurrence.window)
-            # `aim` fills in the details for the log. The target can only be this node, whatever `aim` chooses.
-            occurrence.planned.fault.aim(occurrence, self._control)
-            occurrence.targets = [node]
-            self._apply(occurrence)
-            # When the workload ends, the runner tells all nodes to disarm their points. But a node that was paused may
-            # reach one before it reads that message. `end_load` has already run, so we must end this occurrence here.
-            if self._is_over:
-                self._control.call_at(self._control.now_ns() + LATE_RESTART_NS, lambda: self._end(occurrence))
-        if not self._is_over:
+        occurrence = self._left_to_nodes.pop(PointPass(node, point, nth), None)
+        if occurrence is not None:
+            self._adopt_occurrence(occurrence, node)
+        if not self._has_load_ended:
             self._notify_triggers(lambda trigger: trigger.saw_point(node, point, nth), node)
 
     def saw_start(self, node: str) -> None:
@@ -140,9 +131,9 @@ class Schedule:
 
     def end_load(self) -> None:
         """End all active faults, latest first, and log those that never happened. Further calls do nothing."""
-        if self._is_over:
+        if self._has_load_ended:
             return
-        self._is_over = True
+        self._has_load_ended = True
         for occurrence in reversed(list(self._active.values())):
             self._undo(occurrence)
         for planned in self._planned:
@@ -161,12 +152,12 @@ class Schedule:
 
     def _schedule(self, planned: PlannedFault, origin_ns: int) -> None:
         """Schedule a fault's first window, or the arming of its trigger. Its times count from `origin_ns`."""
-        planned.has_begun = True
+        planned.has_origin_passed = True
         planned.why_not_started = "the workload ended first"
         if planned.fault.when is None:
             self._schedule_window(planned, origin_ns)
         else:
-            self._call_during_load(origin_ns + planned.delay_ns, lambda: self._arm(planned))
+            self._call_during_load(origin_ns + planned.arm_after_ns, lambda: self._arm(planned))
 
     def _schedule_window(self, planned: PlannedFault, origin_ns: int) -> None:
         """Set a timer for the fault's next window. Each window schedules its successor when it opens."""
@@ -184,9 +175,14 @@ class Schedule:
         assert planned.fault.when is not None, "only a fault with a trigger is armed"
         planned.trigger = Trigger(planned.fault.when, self._control)
         point = planned.trigger.point
-        nodes_act_by_themselves = point is not None and self._arm_point(planned, point)
-        if not nodes_act_by_themselves:
-            self._armed.append(planned)
+        if point is not None:
+            acting_nodes = self_acting_nodes(planned.fault, point, self._control)
+            if acting_nodes:
+                self._leave_to_nodes(planned, point, acting_nodes)
+                return
+            for node in point.nodes(self._control):
+                self._control.arm(node, ArmedPoint(point.name, point.nth, "report"))
+        self._armed.append(planned)
 
     def _notify_triggers(
         self, fires: Callable[[Trigger], bool], fired_by: str, message: LabelledMessage | None = None
@@ -230,9 +226,9 @@ class Schedule:
             self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
 
     def _apply_or_wait(self, occurrence: _ScheduledOccurrence) -> None:
-        reason = occurrence.planned.fault.aim(occurrence, self._control)
-        if reason is not None:
-            occurrence.planned.why_not_started = reason
+        why_no_target = occurrence.planned.fault.aim(occurrence, self._control)
+        if why_no_target is not None:
+            occurrence.planned.why_not_started = why_no_target
             if occurrence not in self._without_target:
                 self._without_target.append(occurrence)
             return
@@ -268,30 +264,39 @@ class Schedule:
         planned.active_count += 1
         planned.occurrence_count += 1
 
-        end = partial(self._end, occurrence)
         if occurrence.effect is not None:
-            occurrence.effect.occurrence = occurrence.number
-            # An effect on a limited number of messages is spent after the last one. The network reports that while it
-            # still routes that message, so a timer ends the occurrence just afterwards.
-            occurrence.effect.on_spent = lambda: self._control.call_at(self._control.now_ns(), end)
-            self._control.add_effect(occurrence.effect)
+            self._add_effect(occurrence.effect, occurrence)
         fault.apply(occurrence, self._nodes)
 
         if fault.is_instant:
-            end()
-            return
-        until = fault.ends_at()
+            self._end(occurrence)
+        else:
+            self._schedule_end(occurrence)
+
+    def _add_effect(self, effect: Effect, occurrence: _ScheduledOccurrence) -> None:
+        """Put an occurrence's effect on the network. If it hits only a few messages, it ends after the last one."""
+
+        def end_soon() -> None:  # Not at once: the network is still routing that last message.
+            self._control.call_at(self._control.now_ns(), partial(self._end, occurrence))
+
+        effect.occurrence = occurrence.number
+        effect.on_spent = end_soon
+        self._control.add_effect(effect)
+
+    def _schedule_end(self, occurrence: _ScheduledOccurrence) -> None:
+        """End an occurrence at its `until` trigger or when its time is up, whichever comes first."""
+        until = occurrence.planned.fault.ends_at()
         if until is not None:
             occurrence.until = Trigger(until, self._control)
-        ends_ns = self._end_time_ns(occurrence)
-        if ends_ns is not None:
-            self._control.call_at(ends_ns, end)
+        end_ns = self._end_time_ns(occurrence)
+        if end_ns is not None:
+            self._control.call_at(end_ns, partial(self._end, occurrence))
 
     def _end(self, occurrence: _ScheduledOccurrence) -> None:
-        """End an occurrence if it is still active."""
+        """Undo an occurrence if it is still active, and schedule the faults that follow it."""
         if occurrence.number in self._active:
             self._undo(occurrence)
-            if not self._is_over:
+            if not self._has_load_ended:
                 self._schedule_followers(occurrence.planned)
 
     def _undo(self, occurrence: _ScheduledOccurrence) -> None:
@@ -306,7 +311,7 @@ class Schedule:
             "healed",
             targets=occurrence.targets,
             touched=occurrence.affected_count,
-            why=self._labels.hint(occurrence.label),
+            why=self._seen_labels.hint(occurrence.label),
         )
 
     def _schedule_followers(self, ended: PlannedFault) -> None:
@@ -315,7 +320,7 @@ class Schedule:
         if not ended.occurrence_count or ended.active_count or will_repeat:
             return
         for planned in self._planned:
-            if planned.fault.after == ended.name and not planned.has_begun:
+            if planned.fault.after == ended.name and not planned.has_origin_passed:
                 self._schedule(planned, self._control.now_ns())
 
     def _waits_for_target(self, planned: PlannedFault) -> bool:
@@ -341,56 +346,63 @@ class Schedule:
     def _call_during_load(self, time_ns: int, action: Callable[[], object]) -> None:
         """Run an action at `time_ns`, or now if that has passed. Skip it if the workload ends first."""
 
-        def unless_over() -> None:
-            if not self._is_over:
+        def act_during_load() -> None:
+            if not self._has_load_ended:
                 action()
 
         if time_ns <= self._control.now_ns():
             action()
         elif time_ns < self._load_ns:
-            self._control.call_at(time_ns, unless_over)
+            self._control.call_at(time_ns, act_during_load)
 
     def _log(self, planned: PlannedFault, number: int, phase: FaultPhase, **fields: Any) -> None:
         """Write a row of faults.jsonl."""
         time_ns = self._control.now_ns()
         kind = planned.fault.kind
-        self._record(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
+        self._write_row(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
 
     # Named points, at which nodes crash or stall by themselves.
 
-    def _arm_point(self, planned: PlannedFault, point: TriggerPoint) -> bool:
-        """Arm a fault's point. Returns True if the nodes act by themselves, and False if they only report it."""
-        acting_nodes = self_acting_nodes(planned.fault, point, self._control)
-        for node in acting_nodes:
+    def _leave_to_nodes(self, planned: PlannedFault, point: TriggerPoint, nodes: list[str]) -> None:
+        """Hand all windows of a fault over to the nodes."""
+        for node in nodes:
             self._arm_to_act(planned, point, node)
-        if acting_nodes:
-            planned.windows.clear()
-            planned.why_not_started = "its point was never reached"
-            return True
-        for node in point.nodes(self._control):
-            self._control.arm(node, ArmedPoint(point.name, point.nth, "report"))
-        return False
+        planned.windows.clear()
+        planned.why_not_started = "its point was never reached"
 
     def _arm_to_act(self, planned: PlannedFault, point: TriggerPoint, node: str) -> None:
         """Make a node crash or stall by itself, once per window.
 
         With `nth = 2` and three windows, the node acts the second, third and fourth time that it passes the point.
         """
-        at_point = planned.fault.at_point
+        action = planned.fault.at_point
         for index, window in enumerate(planned.windows):
             nth = point.nth + index
-            while point.name == EVERY_POINT and PointPass(node, point.name, nth) in self._at_points:
+            while point.name == EVERY_POINT and PointPass(node, point.name, nth) in self._left_to_nodes:
                 nth += 1  # Another occurrence has taken this pass.
             number = next(self._occurrence_numbers)
             occurrence = _ScheduledOccurrence(planned=planned, window=window, fired_by=node, number=number)
-            self._at_points[PointPass(node, point.name, nth)] = occurrence
+            self._left_to_nodes[PointPass(node, point.name, nth)] = occurrence
 
-            stall_ns = (window.length_ns or 0) if at_point == "stall" else 0
+            stall_ns = (window.length_ns or 0) if action == "stall" else 0
             details: dict[str, Any] = {"point": f"{node}/{point.name}#{nth}"}
-            if at_point == "stall":
+            if action == "stall":
                 details["stall_ns"] = stall_ns  # Logged in advance, because the node ends the stall by itself.
             self._log(planned, number, "armed", targets=[node], details=details)
-            self._control.arm(node, ArmedPoint(point.name, nth, at_point, stall=stall_ns / NS_PER_S))
+            self._control.arm(node, ArmedPoint(point.name, nth, action, stall=stall_ns / NS_PER_S))
+
+    def _adopt_occurrence(self, occurrence: _ScheduledOccurrence, node: str) -> None:
+        """Log a crash or stall that a node has started by itself, and schedule its end."""
+        occurrence.closes_ns = self._closing_time_ns(occurrence.window)
+        # `aim` fills in the details for the log. The target can only be this node, whatever `aim` chooses.
+        occurrence.planned.fault.aim(occurrence, self._control)
+        occurrence.targets = [node]
+        self._apply(occurrence)
+
+        # When the workload ends, the runner tells all nodes to disarm their points. But a node that was paused may
+        # reach one before it reads that message. `end_load` has already run, so we must end this occurrence here.
+        if self._has_load_ended:
+            self._control.call_at(self._control.now_ns() + LATE_RESTART_NS, lambda: self._end(occurrence))
 
 
 class _ScheduledOccurrence(Occurrence, kw_only=True):

@@ -33,7 +33,6 @@ class Trigger:
 
     def __init__(self, when: When, control: Control) -> None:
         self.when = when
-        self.message = when.message
         self.point = TriggerPoint(when) if when.point is not None else None
         self._random = control.random
         self._armed_ns = control.now_ns()
@@ -43,64 +42,71 @@ class Trigger:
         self._is_node = name_matcher(self.point.node if self.point else when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
 
-        self.seen = 0  # All matches that were counted.
-        self._seen_per_link: Counter[LinkEnds] = Counter()
+        self._match_count = 0
+        self._matches_per_link: Counter[LinkEnds] = Counter()
         # With `with_id`, a client's request is identified by the time at which it was sent. Otherwise the key is None.
-        self._seen_per_request: Counter[int | None] = Counter()
-        self._labels = SeenLabels()  # Of all messages between `from` and `to`.
+        self._matches_per_request: Counter[int | None] = Counter()
+        self._seen_labels = SeenLabels()  # Of all messages between `from` and `to`.
 
     def saw_message(self, source: str, dest: str, message_type: str) -> bool:
         """Count a sent message if it matches, and return whether the trigger fires."""
-        if message_type != self.message or not self._is_source(source) or not self._is_dest(dest):
+        if message_type != self.when.message or not self._is_source(source) or not self._is_dest(dest):
             return False
-        if not self._count_match():
+        if self._skips_by_chance():
             return False
+
+        self._match_count += 1
         if not self._is_per_link:
-            return self.seen >= self.when.nth
-        self._seen_per_link[source, dest] += 1
-        return self._seen_per_link[source, dest] >= self.when.nth
+            return self._match_count >= self.when.nth
+        self._matches_per_link[source, dest] += 1
+        return self._matches_per_link[source, dest] >= self.when.nth
 
     def saw_labelled(self, message: LabelledMessage) -> bool:
         """Count a message of an application if it matches, and return whether the trigger fires."""
         if not self._is_source(message.source) or not self._is_dest(message.dest):
             return False
-        self._labels.add(message.label)
-        if message.label != self.message:
+        self._seen_labels.add(message.label)
+        if message.label != self.when.message:
             return False
         # Late messages of an earlier request carry an ID too. Only requests sent since the trigger's creation count.
         is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns
         if self.when.with_id and not is_of_new_request:
             return False
-        if not self._count_match():
+        if self._skips_by_chance():
             return False
 
+        self._match_count += 1
         request = message.request_ns if self.when.with_id else None
-        self._seen_per_request[request] += 1
-        return self._seen_per_request[request] >= self.when.nth
+        self._matches_per_request[request] += 1
+        return self._matches_per_request[request] >= self.when.nth
 
     def saw_event(self, event: EventRow) -> bool:
         """Count an event if it matches, and return whether the trigger fires."""
         if event.event != self.when.event or not self._is_node(event.node):
             return False
-        if not self._count_match():
+        if self._skips_by_chance():
             return False
-        return self.seen >= self.when.nth
+
+        self._match_count += 1
+        return self._match_count >= self.when.nth
 
     def saw_point(self, node: str, name: str, nth: int) -> bool:
         """Return whether the trigger fires. For points, the node does the counting and supplies `nth`."""
         if self.point is None or self.point.name != name or self.point.nth != nth:
             return False
-        if not self._is_node(node):
+        if not self._is_node(node) or self._skips_by_chance():
             return False
-        return self._count_match()
+
+        self._match_count += 1
+        return True
 
     def why_not_fired(self) -> str:
         """Explain why the trigger has not fired, for the report."""
         # If each request has its own count, report the one that came closest to `nth`.
-        seen = max(self._seen_per_request.values(), default=self.seen)
-        matches = f"only {seen}" if seen else "none"
+        best_count = max(self._matches_per_request.values(), default=self._match_count)
+        matches = f"only {best_count}" if best_count else "none"
         reason = f"it waits for {self._describe_wanted()}, but {matches} matched"
-        hint = self._labels.hint(self.when.message)
+        hint = self._seen_labels.hint(self.when.message)
         return f"{reason}. {hint}" if hint else reason
 
     def _describe_wanted(self) -> str:
@@ -123,12 +129,9 @@ class Trigger:
             wanted += " with the ID of a request"
         return wanted
 
-    def _count_match(self) -> bool:
-        """Count a match with the trigger's probability, and return whether it was counted."""
-        if self.when.probability < 1 and self._random.random() >= self.when.probability:
-            return False
-        self.seen += 1
-        return True
+    def _skips_by_chance(self) -> bool:
+        """Draw whether to ignore a match."""
+        return self.when.probability < 1 and self._random.random() >= self.when.probability
 
 
 class SeenLabels:

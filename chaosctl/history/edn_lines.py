@@ -16,35 +16,8 @@ import msgspec
 
 from chaosctl.history.edn import MAX_DEPTH, EdnError, parse_atom, read_all
 
-PIECE = re.compile(
-    r"""[{,][ ]*(?::[^\s,"(){}\[\];#\\]+|0|-?[1-9]\d*|"[^"\\]*")[ ]+(?=[^\s,}])  # A map key with its separators.
-      | "(?:[^"\\]|\\.)*"                               # A string.
-      | \#[A-Za-z:][^\s,"(){}\[\];#]*[ ]*(?=[{(\[])     # A tag before a collection.
-      | [(\[][ ]* | [ ]*[)\]}] | [ ,]+                  # A bracket or a separator.
-      | [^\s,"(){}\[\];#\\]+                            # An atom.
-      | [\s\S]""",
-    re.VERBOSE,
-)
-"""Splits EDN into the pieces that `_translate` knows. The last alternative takes any other character, so none is lost.
-
-A map key is recognised by the `{` or `,` before it, because Jepsen writes commas only between the entries of a map.
-Other layouts give invalid JSON, and so go to the full parser.
-"""
-
-SET_OR_STRING = re.compile(r'"(?:[^"\\]|\\.)*"|#\{([^"(){}\[\];#\\]*)\}')
-"""A set of plain values; or a string, which may contain what looks like one."""
-
 LINES_PER_BATCH = 1000
 """Bounds memory: the pieces take about ten times the space of the text."""
-
-BRACKETS = {"(": "[", ")": "]", "[": "[", "]": "]", "{": "{", "}": "}"}
-
-INVALID_JSON = "#"
-"""Replaces a piece that has no translation, so that the JSON parser rejects the line."""
-
-NO_VALUE: Any = object()
-"""Marks a line without exactly one value. None cannot, because it stands for `nil`."""
-
 
 NumberedEntry = tuple[int, Any]
 """A line number, and the value that starts on that line."""
@@ -65,35 +38,66 @@ def entries_by_line(lines: Sequence[str]) -> list[NumberedEntry] | None:
     values = []
     for start in range(0, len(texts), LINES_PER_BATCH):
         batch = _parse_batch(texts[start : start + LINES_PER_BATCH], translations)
-        if any(value is NO_VALUE for value in batch):
+        if batch is None:
             return None
         values += batch
     return list(zip(numbers, values, strict=True))
 
 
-def _parse_batch(lines: Sequence[str], translations: dict[str, str]) -> list[Any]:
-    """Return a value or NO_VALUE for each line. Try all lines at once, then one by one."""
+def _parse_batch(lines: Sequence[str], translations: dict[str, str]) -> list[Any] | None:
+    """Return the value of each line, or None unless each has exactly one. Try all lines at once, then one by one."""
     if not any(_may_be_deep(line) for line in lines):
         values = _parse_as_json("\n".join(lines), translations)
         if values is not None and len(values) == len(lines):
             return values
-    return [_parse_line(line, translations) for line in lines]
+
+    values_by_line = [_parse_line(line, translations) for line in lines]
+    if any(len(line_values) != 1 for line_values in values_by_line):
+        return None
+    return [line_values[0] for line_values in values_by_line]
 
 
-def _parse_line(line: str, translations: dict[str, str]) -> Any:
-    """Return the line's only value, or NO_VALUE."""
-    values = None if _may_be_deep(line) else _parse_as_json(line, translations)
-    if values is None:
-        try:
-            values = [value for _position, value in read_all(line)]
-        except EdnError:
-            return NO_VALUE
-    return values[0] if len(values) == 1 else NO_VALUE
+def _parse_line(line: str, translations: dict[str, str]) -> list[Any]:
+    """Return the values on a line, or none if it is not valid EDN."""
+    if not _may_be_deep(line):
+        values = _parse_as_json(line, translations)
+        if values is not None:
+            return values
+    try:
+        return [parsed.value for parsed in read_all(line)]
+    except EdnError:
+        return []
 
 
 def _may_be_deep(line: str) -> bool:
     """Return whether a line may exceed `MAX_DEPTH`, which only the full parser enforces."""
     return line.count("[") + line.count("{") + line.count("(") > MAX_DEPTH
+
+
+# The translation to JSON.
+
+PIECE = re.compile(
+    r"""[{,][ ]*(?::[^\s,"(){}\[\];#\\]+|0|-?[1-9]\d*|"[^"\\]*")[ ]+(?=[^\s,}])  # A map key with its separators.
+      | "(?:[^"\\]|\\.)*"                               # A string.
+      | \#[A-Za-z:][^\s,"(){}\[\];#]*[ ]*(?=[{(\[])     # A tag before a collection.
+      | [(\[][ ]* | [ ]*[)\]}] | [ ,]+                  # A bracket or a separator.
+      | [^\s,"(){}\[\];#\\]+                            # An atom.
+      | [\s\S]""",
+    re.VERBOSE,
+)
+"""Splits EDN into the pieces that `_translate` knows. The last alternative takes any other character, so none is lost.
+
+A map key is recognised by the `{` or `,` before it, because Jepsen writes commas only between the entries of a map.
+Other layouts give invalid JSON, and so go to the full parser.
+"""
+
+SET_OR_STRING = re.compile(r'"(?:[^"\\]|\\.)*"|#\{([^"(){}\[\];#\\]*)\}')
+"""A set of plain values; or a string, which may contain what looks like one."""
+
+BRACKETS = {"(": "[", ")": "]", "[": "[", "]": "]", "{": "{", "}": "}"}
+
+INVALID_JSON = "#"
+"""Replaces a piece that has no translation, so that the JSON parser rejects the line."""
 
 
 def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:

@@ -1,19 +1,16 @@
 """Compares the operations that clients sent to an application with the effects that its queries listed.
 
-An *effect* is something that an operation should cause, such as a payment. The experiment file gives a query for each,
-which lists the IDs of the requests that had this effect. An *outcome* is a valid combination of effects. A request
-that was acknowledged must have exactly the effects of one outcome. Any other request may also have none.
-
-A *reading* is the result of running all queries once. An application may work in the background, so after the workload
-the runner takes readings until that work is done or the time is up. This is the *final wait*. The check `effects` and
-the metric `lost-writes` judge its last reading.
-
-For example, with the only outcome {order, payment}:
+Suppose that a purchase should cause two *effects*, an order and a payment. The experiment file gives a query for each,
+which lists the IDs of the requests that had it. It also names the valid combinations of effects, the *outcomes*. With
+the only outcome {order, payment}, one *reading* of all queries may give these three traces:
 
     ID   client was told   order   payment
     a    ok                1       1         complete
     b    ok                1       0         incomplete
     c    nothing           0       0         allowed: the request may not have arrived
+
+An application may work in the background. So after the workload, the runner takes readings until that work is done or
+the time is up (the *final wait*). The check `effects` and the metric `lost-writes` judge the last one.
 """
 
 from collections import Counter
@@ -27,6 +24,8 @@ from chaosctl.history.event_types.runner import RunnerEvent
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import NOT_SENT, Operation
+
+# What the experiment requires, and what the queries found.
 
 
 class Contract(msgspec.Struct, frozen=True):
@@ -99,6 +98,9 @@ class EffectsRead(RunnerEvent):
     final: FinalReading
 
 
+# What became of each request.
+
+
 class RequestAttempt(NamedTuple):
     """One sending of a request. A retry is another attempt with the same `key`."""
 
@@ -142,13 +144,14 @@ def trace_ids(contracts: Mapping[str, Contract], attempts: Sequence[RequestAttem
     traces = []
     for operation, contract in contracts.items():
         own_attempts = [attempt for attempt in attempts if attempt.row.f == operation]
-        ids = _known_ids(contract, own_attempts)
+        attempt_by_id = _attempts_by_known_id(contract, own_attempts)
         if contract.has_id_in_answer:
             # If an answer was lost, no client knows the ID, and only the queries show it. Trace those IDs too.
             for effect in _exclusive_effects(operation, contracts):
-                ids |= {listed_id: None for listed_id in id_counts[effect] if listed_id not in ids}
+                for listed_id in id_counts[effect]:
+                    attempt_by_id.setdefault(listed_id, None)
 
-        for traced_id, attempt in ids.items():
+        for traced_id, attempt in attempt_by_id.items():
             counts = {effect: id_counts[effect][traced_id] for effect in contract.effects}
             present = {effect for effect, count in counts.items() if count}
             traces.append(Trace(operation, traced_id, attempt, counts, contract.outcome_with(present)))
@@ -177,15 +180,15 @@ def attempts_of(recording: Recording) -> list[RequestAttempt]:
     return [RequestAttempt(call.invoked.value, call.invoked.time, call.last) for call in sent_calls]
 
 
-def _known_ids(contract: Contract, attempts: Iterable[RequestAttempt]) -> dict[str, RequestAttempt | None]:
+def _attempts_by_known_id(contract: Contract, attempts: Iterable[RequestAttempt]) -> dict[str, RequestAttempt | None]:
     """Return the IDs that clients know, each with its acknowledged request, or else its first one."""
-    ids: dict[str, RequestAttempt | None] = {}
+    attempt_by_id: dict[str, RequestAttempt | None] = {}
     for attempt in attempts:
         if attempt.row.type == "ok":
-            ids[attempt.row.value] = attempt
+            attempt_by_id[attempt.row.value] = attempt
         elif not contract.has_id_in_answer:
-            ids.setdefault(attempt.key, attempt)
-    return ids
+            attempt_by_id.setdefault(attempt.key, attempt)
+    return attempt_by_id
 
 
 def _exclusive_effects(operation: str, contracts: Mapping[str, Contract]) -> list[str]:

@@ -27,44 +27,18 @@ from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.history.edn import MAX_DEPTH, EdnError, read_all, read_entries
 from chaosctl.history.edn_lines import NumberedEntry, entries_by_line
 from chaosctl.history.folder import FAULTS_FILE, invalid_file_error
-from chaosctl.history.history_builder import TYPES, HistoryBuilder, RawRow, excerpt, quote
+from chaosctl.history.history_builder import ROW_TYPES, HistoryBuilder, RawRow, excerpt, quote
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, Operation, read_rows
-
-GZIP_MAGIC = b"\x1f\x8b"
-MAX_DECOMPRESSED_BYTES = 2_000_000_000
-
-JEPSEN_LOGGER = "jepsen.util"
-"""The logger to which Jepsen writes operations, and some warnings."""
-
-LOG_ROW = re.compile(
-    r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?"
-    r":?(?P<process>[\w.-]+)\s+:(?P<type>\w+)\s+:(?P<f>[\w./*+!?-]+)"
-    r"(?:\s+(?P<value>.*))?"
-)
-"""Captures process, type, operation and value of a line such as `INFO jepsen.util - 3 :ok :read 4`."""
-
-LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'|'.join(TYPES)})\b")
-"""Tells operations from the logger's other lines."""
 
 EDN_STARTS = ("{", "[", "(", "#", ";")
 JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
 """EDN starts with brackets too. Only JSON has a quoted key that a colon follows."""
 
-JSON_SEPARATOR = re.compile(r"[\s,]*[\[\]]?\s*")
-"""What may stand between two operations: whitespace, commas, and a bracket of the list around them."""
-
-TRUNCATION_HINT = " The file ends in the middle of this row. To check the other rows, delete it."
-
-TOO_DEEP_MESSAGE = f"more than {MAX_DEPTH} nested collections."
-
-OPTIONAL_FIELDS = {"node": "node", "client": "client", "final": "final", "final?": "final"}
-"""Optional keys of a row, each with the field of `Operation` that it fills."""
-
 
 @dataclass
 class ImportedHistory:
-    """An imported history."""
+    """The recording that a file gives, and what the import found out about the file."""
 
     format: str
     """The name of the detected format, for messages."""
@@ -118,29 +92,6 @@ def imported_run_info(path: Path, operations: list[Operation]) -> RunInfo:
     )
 
 
-def _read_text(path: Path) -> str:
-    """Return the file's text, decompressed if necessary."""
-    try:
-        with path.open("rb") as file:
-            magic = file.read(len(GZIP_MAGIC))
-        if magic == GZIP_MAGIC:
-            with gzip.open(path) as compressed:
-                data = compressed.read(MAX_DECOMPRESSED_BYTES + 1)
-            if len(data) > MAX_DECOMPRESSED_BYTES:  # Checking only its beginning could give a false pass.
-                raise BadInput(f"{path}: too large to decompress in memory. Unpack it with gunzip first.")
-            return data.decode("utf-8-sig")
-        # Windows editors write a byte order mark, and PowerShell redirects output as UTF-16.
-        is_utf_16 = magic in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-        return path.read_text(encoding="utf-16" if is_utf_16 else "utf-8-sig")
-    except (OSError, EOFError) as error:
-        raise cannot_read(path, error) from error
-    except zlib.error as error:
-        raise BadInput(f"{path}: the gzip data is damaged ({error}).") from error
-    except UnicodeDecodeError as error:
-        line = error.object[: error.start].count(b"\n") + 1
-        raise invalid_file_error(path, "not a text file in UTF-8.", line=line) from error
-
-
 def _build_history(format_name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> ImportedHistory:
     """Turn the rows of a file in the format `format_name` into a recording. Raises BadInput with all errors."""
     rows = list(parsed)
@@ -167,7 +118,43 @@ def _is_porcupine_store(operations: list[Operation]) -> bool:
     return all(isinstance(result, list) and result[1:] != [None] for result in results)
 
 
+# The file.
+
+GZIP_MAGIC = b"\x1f\x8b"
+MAX_DECOMPRESSED_BYTES = 2_000_000_000
+
+
+def _read_text(path: Path) -> str:
+    """Return the file's text, decompressed if necessary."""
+    try:
+        with path.open("rb") as file:
+            magic = file.read(len(GZIP_MAGIC))
+        if magic == GZIP_MAGIC:
+            with gzip.open(path) as compressed:
+                data = compressed.read(MAX_DECOMPRESSED_BYTES + 1)
+            if len(data) > MAX_DECOMPRESSED_BYTES:  # Checking only its beginning could give a false pass.
+                raise BadInput(f"{path}: too large to decompress in memory. Unpack it with gunzip first.")
+            return data.decode("utf-8-sig")
+        # Windows editors write a byte order mark, and PowerShell redirects output as UTF-16.
+        is_utf_16 = magic in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+        return path.read_text(encoding="utf-16" if is_utf_16 else "utf-8-sig")
+    except (OSError, EOFError) as error:
+        raise cannot_read(path, error) from error
+    except zlib.error as error:
+        raise BadInput(f"{path}: the gzip data is damaged ({error}).") from error
+    except UnicodeDecodeError as error:
+        line = error.object[: error.start].count(b"\n") + 1
+        raise invalid_file_error(path, "not a text file in UTF-8.", line=line) from error
+
+
 # JSON.
+
+JSON_SEPARATOR = re.compile(r"[\s,]*[\[\]]?\s*")
+"""What may stand between two operations: whitespace, commas, and a bracket of the list around them."""
+
+TRUNCATION_HINT = " The file ends in the middle of this row. To check the other rows, delete it."
+
+TOO_DEEP_MESSAGE = f"more than {MAX_DEPTH} nested collections."
 
 
 def _import_json(builder: HistoryBuilder, text: str) -> ImportedHistory:
@@ -180,17 +167,16 @@ def _import_json(builder: HistoryBuilder, text: str) -> ImportedHistory:
 def _json_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
     first_line = next(line.strip() for line in builder.lines if line.strip())
     has_value_per_line = first_line.startswith("{") and first_line.endswith("}")
-    values = _json_lines(builder) if has_value_per_line else _json_values(builder, text)
-    for line, entry in values:
+    entries = _json_entries_by_line(builder) if has_value_per_line else _json_entries_in_any_layout(builder, text)
+    for line, entry in entries:
         if not isinstance(entry, dict):
-            builder.report(line, f"an operation must be a JSON object, not {quote(entry)}.")
+            builder.add_error(line, f"an operation must be a JSON object, not {quote(entry)}.")
             continue
         index = entry.get("index")
         yield _raw_row(line, entry, index if type(index) is int else None)
 
 
-def _json_lines(builder: HistoryBuilder) -> Iterator[NumberedEntry]:
-    """Yield (line, value) of a file with one JSON value per line."""
+def _json_entries_by_line(builder: HistoryBuilder) -> Iterator[NumberedEntry]:
     decode = msgspec.json.Decoder().decode
     for number, source in enumerate(builder.lines, 1):
         if not source.strip():
@@ -199,15 +185,15 @@ def _json_lines(builder: HistoryBuilder) -> Iterator[NumberedEntry]:
             entry = decode(source)
         except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
             hint = TRUNCATION_HINT if number == len(builder.lines) else ""
-            builder.report(number, f"invalid row: {error}.{hint}")
+            builder.add_error(number, f"invalid row: {error}.{hint}")
             continue
         if _is_too_deep(source, entry):
-            builder.report(number, TOO_DEEP_MESSAGE)
+            builder.add_error(number, TOO_DEEP_MESSAGE)
         yield number, entry
 
 
-def _json_values(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
-    """Yield (line, value) for the elements of a JSON list, or for values that span several lines."""
+def _json_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
+    """Yield the elements of a JSON list, or values that span several lines."""
     decode = json.JSONDecoder().raw_decode
     position = _skip_separator(text, 0)
     line = 1
@@ -219,19 +205,19 @@ def _json_values(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
             entry, position = decode(text, position)
         except (ValueError, RecursionError) as error:
             is_last = "\n" not in text[position:].strip()
-            builder.report(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
+            builder.add_error(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
             return
 
         source = text[start:position]
         if _is_too_deep(source, entry):
-            builder.report(line, TOO_DEEP_MESSAGE)
+            builder.add_error(line, TOO_DEEP_MESSAGE)
         elif "\\ud" in source.lower() and not _is_valid_unicode(entry):  # Each escaped surrogate starts with \ud.
-            builder.report(line, "a string contains half a character (a lone surrogate).")
+            builder.add_error(line, "a string contains half a character (a lone surrogate).")
         yield line, entry
         position = _skip_separator(text, position)
 
     if text.lstrip().startswith("[") and not text.rstrip().endswith("]"):
-        builder.report(line, 'the list is never closed. If the file is whole, add "]".')
+        builder.add_error(line, 'the list is never closed. If the file is whole, add "]".')
 
 
 def _skip_separator(text: str, position: int) -> int:
@@ -283,16 +269,28 @@ def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
 
 
 def _optional_fields(entry: dict[str, Any]) -> dict[str, object]:
-    """Return a row's OPTIONAL_FIELDS under our names.
-
-    Another tool may use one of these keys for something else. So a value of an unexpected type is ignored.
-    """
-    present = {name: entry[key] for key, name in OPTIONAL_FIELDS.items() if key in entry}
-    types = {"node": str, "client": str, "final": bool}
-    return {name: value for name, value in present.items() if type(value) is types[name]}
+    """Return a row's `node`, `client` and `final`. Ignore other types, as a tool may use these keys in its own way."""
+    fields: dict[str, object] = {key: entry[key] for key in ("node", "client") if type(entry.get(key)) is str}
+    is_final = entry.get("final?", entry.get("final"))
+    if type(is_final) is bool:
+        fields["final"] = is_final
+    return fields
 
 
 # Jepsen's logs.
+
+JEPSEN_LOGGER = "jepsen.util"
+"""The logger to which Jepsen writes operations, and some warnings."""
+
+LOG_ROW = re.compile(
+    r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?"
+    r":?(?P<process>[\w.-]+)\s+:(?P<type>\w+)\s+:(?P<f>[\w./*+!?-]+)"
+    r"(?:\s+(?P<value>.*))?"
+)
+"""Captures process, type, operation and value of a line such as `INFO jepsen.util - 3 :ok :read 4`."""
+
+LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'|'.join(ROW_TYPES)})\b")
+"""Tells operations from the logger's other lines."""
 
 
 def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
@@ -302,13 +300,13 @@ def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
             continue  # Jepsen logs more than operations.
         match = LOG_ROW.fullmatch(line.strip())
         if match is None:
-            builder.report(number, "not a row of a Jepsen log. Expected: PROCESS :TYPE :OPERATION VALUE")
+            builder.add_error(number, "not a row of a Jepsen log. Expected: PROCESS :TYPE :OPERATION VALUE")
             continue
 
         try:
             value, error = _value_and_error(match["value"] or "")
         except EdnError as invalid:
-            builder.report(number, f"the value cannot be read: {invalid}")
+            builder.add_error(number, f"the value cannot be read: {invalid}")
             continue
         process = int(match["process"]) if match["process"].isdecimal() else match["process"]
         yield RawRow(number, process=process, type=match["type"], f=match["f"], value=value, error=error)
@@ -332,10 +330,10 @@ def _value_and_error(text: str) -> tuple[object, object]:
 
 def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
     # The fast parser needs one value per line. For any other text it returns None, and the full parser takes over.
-    entries = entries_by_line(builder.lines) or _edn_entries(builder, text)
+    entries = entries_by_line(builder.lines) or _edn_entries_in_any_layout(builder, text)
     for line, entry in entries:
         if not isinstance(entry, dict):
-            builder.report(line, f"an operation is a map, and this is {quote(entry)}")
+            builder.add_error(line, f"an operation is a map, and this is {quote(entry)}")
             continue
         fields = entry if "type" in entry else _without_namespaces(entry)
         yield _raw_row(line, fields, index=None)
@@ -346,8 +344,7 @@ def _without_namespaces(entry: dict[str, Any]) -> dict[str, Any]:
     return {key.rpartition("/")[2]: value for key, value in entry.items()}
 
 
-def _edn_entries(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
-    """Yield (line, value) for EDN in any layout."""
+def _edn_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
     line = 1
     start = 0
     try:
@@ -358,4 +355,4 @@ def _edn_entries(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
     except EdnError as error:
         line = text.count("\n", 0, error.position) + 1
         column = error.position - text.rfind("\n", 0, error.position)
-        builder.report(line, f"not EDN: {error}", column)
+        builder.add_error(line, f"not EDN: {error}", column)

@@ -3,8 +3,8 @@
 A node leads from the event in which it says so until it steps down or its process ends. Each system has its own name
 for that event (`RunInfo.leader_event`). These are the nodes' own beliefs, so several nodes may lead at once.
 
-A *claim* is the event in which a node says that it leads, or which node it follows. It stands until the node makes
-another one, steps down or ends. An *incarnation* is one process of a node, from its start to its end.
+Such an event is a *claim*. If n1 claims at 1 s, n2 claims at 3 s, and n1 steps down at 4 s, then `leader_changes` gives
+the claims of {}, {n1}, {n1, n2} and {n2}. `terms_of` turns these into two terms, which overlap for a second.
 """
 
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ from chaosctl.history.event_types.runner import RunnerEvent
 from chaosctl.history.events import event_rows, node_events
 from chaosctl.history.phases import end_of_run_ns
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import END_OF_TIME, EventRow
+from chaosctl.history.records import END_OF_TIME
 from chaosctl.node.messages import RUNNER
 
 
@@ -84,12 +84,12 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
 @cached_per_recording
 def leader_changes(recording: Recording) -> list[LeaderChange]:
     """Return every change of the set of leaders, in order. The first entry has no leader."""
-    return _track_claims(recording, {recording.info.leader_event: LeaderClaim})
+    return _track_claims(recording, with_followers=False)
 
 
 def view_changes(recording: Recording) -> list[LeaderChange]:
     """Like `leader_changes`, but also with the nodes that follow a leader."""
-    return _track_claims(recording, {recording.info.leader_event: LeaderClaim, "leader_seen": LeaderSeen})
+    return _track_claims(recording, with_followers=True)
 
 
 def leader_sets_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
@@ -132,33 +132,31 @@ def leader_counts_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -
     return counts
 
 
-def _track_claims(
-    recording: Recording, claim_types: Mapping[str | None, type[LeaderClaim | LeaderSeen]]
-) -> list[LeaderChange]:
-    """Return the standing claims of all nodes after each change.
+def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderChange]:
+    """Return the standing claims of all nodes after each change."""
+    info = recording.info
+    claim_types: dict[str, type[LeaderClaim | LeaderSeen]] = {}
+    if info.leader_event:
+        claim_types[info.leader_event] = LeaderClaim
+    if with_followers:
+        claim_types["leader_seen"] = LeaderSeen
+    names = [EventName(name) for name in (*claim_types, info.stepped_down_event) if name]
+    names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
 
-    `claim_types` maps the names of the events that count as claims to their types. A system without leaders has None
-    as such a name, which matches no event.
-    """
     changes = [LeaderChange(time_ns=-END_OF_TIME, claims={})]
     # The runner may still read a claim from a process that has ended. Such a claim does not count.
-    ended_incarnations: set[tuple[str, int]] = set()
-
-    def withdraw_claim(row: EventRow) -> None:
-        claims = dict(changes[-1].claims)
-        if row.node in claims:
-            del claims[row.node]
-            changes.append(LeaderChange(row.time, claims))
-
-    names = [EventName(name) for name in (*claim_types, recording.info.stepped_down_event) if name]
-    names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
+    ended_processes: set[tuple[str, int]] = set()  # As (node, number of restarts).
     for row in event_rows(recording, names):
-        if row.role == RUNNER:  # The node was killed, or it exited.
-            ended_incarnations.add((row.node, RunnerEvent.from_row(row).incarnation))
-            withdraw_claim(row)
-        elif row.event in claim_types and (row.node, row.incarnation) not in ended_incarnations:
+        claims = changes[-1].claims
+        has_ended = row.role == RUNNER  # The node was killed, or it exited.
+        if has_ended:
+            ended_processes.add((row.node, RunnerEvent.from_row(row).incarnation))
+
+        is_claim = not has_ended and row.event in claim_types
+        if is_claim and (row.node, row.incarnation) not in ended_processes:
             claim = claim_types[row.event].from_row(row)
-            changes.append(LeaderChange(row.time, changes[-1].claims | {row.node: claim}))
-        elif row.event == recording.info.stepped_down_event:
-            withdraw_claim(row)
+            changes.append(LeaderChange(row.time, claims | {row.node: claim}))
+        elif (has_ended or row.event == info.stepped_down_event) and row.node in claims:
+            other_claims = {node: claim for node, claim in claims.items() if node != row.node}
+            changes.append(LeaderChange(row.time, other_claims))
     return changes

@@ -23,42 +23,42 @@ NEMESIS = "nemesis"
 
 
 @dataclass
-class Nemesis:
+class NemesisLog:
     """Collects fault rows from the operations of the nemesis."""
 
     faults: list[FaultRow] = field(default_factory=list)
-    active_faults: dict[str, int] = field(default_factory=dict)
-    """The occurrence of each active fault, by name. This number links the row of a fault's start to that of its end."""
+    active_occurrences: dict[str, int] = field(default_factory=dict)
+    """For the name of each active fault, the number that links the row of its start to that of its end."""
     next_occurrence: int = 0
-    previous_f: str | None = None
+    previous_operation: str | None = None
 
-    def add_operation(self, f: str, value: object, time_ns: int) -> None:
-        """Start or end a fault for the operation `f` at `time_ns`."""
-        if f == self.previous_f:  # The operation's second row.
+    def add_operation(self, operation: str, value: object, time_ns: int) -> None:
+        """Start or end the faults that an operation names."""
+        if operation == self.previous_operation:  # The operation's second row.
             return
-        self.previous_f = f
+        self.previous_operation = operation
 
-        if prefix := END_PREFIX.match(f):
-            name = f[prefix.end() :]
-            for active_name in list(self.active_faults):
+        if prefix := END_PREFIX.match(operation):
+            name = operation[prefix.end() :]
+            for active_name in list(self.active_occurrences):
                 if not name or name == active_name:  # A plain `stop` ends all faults.
                     self._end(active_name, time_ns)
-        elif f == "start" and "kill" in self.active_faults:
+        elif operation == "start" and "kill" in self.active_occurrences:
             self._end("kill", time_ns)
         else:
-            name = START_PREFIX.sub("", f, count=1) or NEMESIS
+            name = START_PREFIX.sub("", operation, count=1) or NEMESIS
             self._start(name, value, time_ns)
 
     def _start(self, name: str, value: object, time_ns: int) -> None:
-        if name in self.active_faults:
+        if name in self.active_occurrences:
             return
-        self.active_faults[name] = self.next_occurrence
+        self.active_occurrences[name] = self.next_occurrence
         self.next_occurrence += 1
         details = {} if value is None else {"value": value}
-        self._add_row(name, self.active_faults[name], "applied", time_ns, details)
+        self._add_row(name, self.active_occurrences[name], "applied", time_ns, details)
 
     def _end(self, name: str, time_ns: int) -> None:
-        self._add_row(name, self.active_faults.pop(name), "healed", time_ns, {})
+        self._add_row(name, self.active_occurrences.pop(name), "healed", time_ns, {})
 
     def _add_row(self, name: str, occurrence: int, phase: FaultPhase, time_ns: int, details: dict[str, Any]) -> None:
         row = FaultRow(time=time_ns, occurrence=occurrence, name=name, kind=NEMESIS, phase=phase, details=details)

@@ -9,10 +9,7 @@ never known to be overwritten. So a read counts as stale only if no order of the
     write 3             |---|            overwrites both
     read                      |---|      if it returns 1, it is one version behind
 
-A *final read* comes after the workload has stopped, and shows which values survived.
-
-*Siblings* are concurrent values that a store such as Dynamo returns together. Keys and values are compared as
-canonical JSON (`JsonKey`), because they may be lists or dicts.
+A store such as Dynamo may answer a read with several concurrent values, called *siblings*.
 """
 
 from bisect import bisect_left
@@ -28,17 +25,17 @@ from chaosctl.history.events import events_of, json_key
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import BEFORE_FIRST_ROW, END_OF_TIME, Operation
 
-JsonKey = bytes
-"""A key or a value as `events.json_key` encodes it."""
+CanonicalJson = bytes
+"""A key or a value as `events.json_key` encodes it, so that even lists and dicts can be hashed."""
 
-KeyValue = tuple[str, JsonKey]
+KeyValue = tuple[str, CanonicalJson]
 """Identifies a write by its key, as text, and its value."""
 
 
 class RegisterWrite(msgspec.Struct, frozen=True, kw_only=True):
     """A write that may have taken effect. If it is indeterminate, it is acknowledged at END_OF_TIME."""
 
-    value: JsonKey
+    value: CanonicalJson
     invocation_index: int
     """A position in the history. Unlike times, positions are never equal."""
     ack_index: int
@@ -48,7 +45,7 @@ class RegisterWrite(msgspec.Struct, frozen=True, kw_only=True):
 class RegisterRead(msgspec.Struct, frozen=True, kw_only=True):
     """A successful read and its staleness."""
 
-    key: JsonKey
+    key: CanonicalJson
     invocation_ns: int
     returned_writes: tuple[RegisterWrite, ...]
     """The writes whose values it returned: several for siblings, none for the initial value."""
@@ -63,28 +60,28 @@ class RegisterRead(msgspec.Struct, frozen=True, kw_only=True):
 
 def register_reads(recording: Recording) -> list[RegisterRead]:
     """Return the reads in order of invocation, except final reads and reads of a value that no client wrote."""
-    writes = register_writes(recording)
-    if not writes:
+    writes_by_key = register_writes(recording)
+    if not writes_by_key:
         return []  # The objects are sets or counters.
-    write_by_value = {(key, write.value): write for key in writes for write in writes[key]}
-    in_ack_order = {key: sorted(writes[key], key=attrgetter("ack_index")) for key in writes}
+    write_by_value = {(key, write.value): write for key, writes in writes_by_key.items() for write in writes}
+    in_ack_order = {key: sorted(writes, key=attrgetter("ack_index")) for key, writes in writes_by_key.items()}
 
     reads = []
     for call in calls_of(recording, "read"):
         if call.invoked.final or not is_key_value_pair(call.result):
             continue
-        read_key, answer = call.result
-        key = json_key(read_key)
-        values = answer_keys(answer)
+        raw_key, answer = call.result
+        key = json_key(raw_key)
+        values = encoded_siblings(answer)
         if all((key, value) in write_by_value for value in values):
             returned_writes = tuple(write_by_value[key, value] for value in values)
             reads.append(_measure_read(key, call.invoked, returned_writes, in_ack_order.get(key, [])))
     return reads
 
 
-def register_writes(recording: Recording) -> dict[JsonKey, list[RegisterWrite]]:
+def register_writes(recording: Recording) -> dict[CanonicalJson, list[RegisterWrite]]:
     """Return the writes of each key that did not fail."""
-    writes: dict[JsonKey, list[RegisterWrite]] = defaultdict(list)
+    writes: dict[CanonicalJson, list[RegisterWrite]] = defaultdict(list)
     for call in calls_of(recording, "write"):
         if call.outcome == "fail" or not is_key_value_pair(call.invoked.value):
             continue
@@ -101,7 +98,7 @@ def register_writes(recording: Recording) -> dict[JsonKey, list[RegisterWrite]]:
 
 
 def _measure_read(
-    key: JsonKey, invocation: Operation, returned_writes: tuple[RegisterWrite, ...], writes: list[RegisterWrite]
+    key: CanonicalJson, invocation: Operation, returned_writes: tuple[RegisterWrite, ...], writes: list[RegisterWrite]
 ) -> RegisterRead:
     """Compare a read with the writes of its key, which must be in order of acknowledgement."""
     newest_ack_index = max((write.ack_index for write in returned_writes), default=BEFORE_FIRST_ROW)
@@ -122,17 +119,17 @@ def _measure_read(
 # Which writes survived the run.
 
 
-def final_values(recording: Recording) -> dict[str, set[JsonKey]]:
-    """Return for each key the values that the final read of any node returned."""
-    values: dict[str, set[JsonKey]] = {}
+def final_values(recording: Recording) -> dict[str, set[CanonicalJson]]:
+    """Return for each key the values that any node returned in a final read, after the workload had stopped."""
+    values: dict[str, set[CanonicalJson]] = {}
     for call in calls_of(recording, "read"):
         if call.invoked.final and is_key_value_pair(call.result):
             key, answer = call.result
-            values.setdefault(str(key), set()).update(answer_keys(answer))
+            values.setdefault(str(key), set()).update(encoded_siblings(answer))
     return values
 
 
-def surviving_writes(values_at_end: dict[str, set[JsonKey]], replacements: list[Replaced]) -> set[KeyValue]:
+def surviving_writes(values_at_end: dict[str, set[CanonicalJson]], replacements: list[Replaced]) -> set[KeyValue]:
     """Return the writes that are not lost: the final values, and all that they replaced, directly or not.
 
     If c replaced b, and b replaced a, then a final value c means that all three survived.
@@ -175,7 +172,7 @@ def siblings_of(value: object) -> list[Any]:
     return [] if value is None else [value]
 
 
-def answer_keys(value: object) -> list[JsonKey]:
+def encoded_siblings(value: object) -> list[CanonicalJson]:
     """Return the values in a read's answer, encoded for comparison."""
     return [json_key(sibling) for sibling in siblings_of(value)]
 

@@ -66,7 +66,7 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
 
     It has no steps if no message carried the ID. Raises BadInput if the message log is damaged.
     """
-    messages = _messages_with_ids(recording, _aliases_of(recording, request_id))
+    messages = _messages_of_request(recording, _ids_of_request(recording, request_id))
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
 
@@ -83,26 +83,28 @@ def failed_request(run: StoredRun) -> RequestFlow | None:
     if check is None:
         return None
 
-    keys = {attempt.row.index: attempt.key for attempt in attempts_of(run.recording)}
-    cited_keys = [keys[index] for evidence in check.evidence for index in evidence.operations if index in keys]
-    if not cited_keys:
+    id_by_row = {attempt.row.index: attempt.key for attempt in attempts_of(run.recording)}
+    cited_rows = [index for evidence in check.evidence for index in evidence.operations if index in id_by_row]
+    if not cited_rows:
         return None
 
     try:
-        flow = request_flow(run.recording, str(cited_keys[0]))
+        flow = request_flow(run.recording, str(id_by_row[cited_rows[0]]))
     except BadInput:  # A damaged log must not hide the verdict.
         return None
     return flow if flow.steps else None
+
+
+# Finding the messages and faults of a request in the logs.
 
 
 class _Message(msgspec.Struct):
     """The rows of one message, joined."""
 
     sent: MessageRow
-    brings_id: bool
-    """Whether it is the first of its exchange that has the ID."""
-    faults: set[int] = set()
-    """The occurrences of the faults that affected it."""
+    is_first_with_id: bool
+    """Whether it brought the request's ID into its exchange."""
+    fault_occurrences: set[int] = set()
     is_lost: bool = False
 
 
@@ -116,24 +118,28 @@ def _exchange_of(sent: MessageRow) -> _Exchange:
     return sent.connection, number
 
 
-def _aliases_of(recording: Recording, request_id: str) -> set[str]:
+def _ids_of_request(recording: Recording, request_id: str) -> set[str]:
     """Return the ID that the client chose, and those in the answers to it."""
     acknowledged = [attempt for attempt in attempts_of(recording) if attempt.row.type == "ok"]
-    key = next((attempt.key for attempt in acknowledged if attempt.row.value == request_id), request_id)
-    answered_ids = {str(attempt.row.value) for attempt in acknowledged if attempt.key == key}
-    return {str(key), *answered_ids}
+    client_id = next((attempt.key for attempt in acknowledged if attempt.row.value == request_id), request_id)
+    answered_ids = {str(attempt.row.value) for attempt in acknowledged if attempt.key == client_id}
+    return {str(client_id), *answered_ids}
 
 
-def _messages_with_ids(recording: Recording, ids: set[str]) -> list[_Message]:
-    """Return the messages of all exchanges that carry one of the IDs.
-
-    This reads the log twice, because the ID may appear late in a transaction.
-    """
-    first_with_id: dict[_Exchange, MessageRow] = {}
-    hit_message_id = _message_hit_in_trial(recording, ids)
+def _first_rows_with_id(recording: Recording, request_ids: set[str]) -> dict[_Exchange, MessageRow]:
+    """Return the exchanges of a request, each with its first message that has an ID or that the trial's fault hit."""
+    first_rows: dict[_Exchange, MessageRow] = {}
+    hit_message_id = _message_hit_in_trial(recording, request_ids)
     for row in recording.messages():
-        if ids.intersection(row.ids) or (row.id == hit_message_id and row.status == "sent"):
-            first_with_id.setdefault(_exchange_of(row), row)
+        was_hit = row.id == hit_message_id and row.status == "sent"
+        if was_hit or request_ids.intersection(row.ids):
+            first_rows.setdefault(_exchange_of(row), row)
+    return first_rows
+
+
+def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[_Message]:
+    """Return the messages of a request's exchanges. The ID may appear late in one, so this reads the log twice."""
+    first_with_id = _first_rows_with_id(recording, request_ids)
 
     # An exchange may begin long before the request, as when a worker waits on an empty queue. So leave out all
     # messages from before the ID first appeared.
@@ -141,22 +147,24 @@ def _messages_with_ids(recording: Recording, ids: set[str]) -> list[_Message]:
     messages: dict[int, _Message] = {}
     for row in recording.messages():
         if row.status == "sent" and row.time >= start_ns and _exchange_of(row) in first_with_id:
-            brings_id = row.id == first_with_id[_exchange_of(row)].id
-            messages[row.id] = _Message(row, brings_id)
+            is_first_with_id = row.id == first_with_id[_exchange_of(row)].id
+            messages[row.id] = _Message(row, is_first_with_id)
         message = messages.get(row.id)
         if message is not None:
-            message.faults.update(row.faults)
+            message.fault_occurrences.update(row.faults)
             message.is_lost |= row.status == "dropped"
     return list(messages.values())
 
 
-def _message_hit_in_trial(recording: Recording, ids: set[str]) -> int | None:
+def _message_hit_in_trial(recording: Recording, request_ids: set[str]) -> int | None:
     """Return the number of the first message that the fault of this request's trial hit, if it had a trial."""
     trials = [event.trial for event in events_of(recording, TrialEnded)]
-    if not any(trial.key in ids and not trial.missed for trial in trials):
+    if not any(trial.key in request_ids and not trial.missed for trial in trials):
         return None
 
-    sent_ns = min((attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in ids), default=END_OF_TIME)
+    sent_ns = min(
+        (attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in request_ids), default=END_OF_TIME
+    )
     # Trials do not overlap, so the first fault after the request was sent belongs to this trial.
     fault = next((fault.row for fault in Phases.of(recording).faults if fault.start_ns >= sent_ns), None)
     if fault is None:
@@ -171,15 +179,19 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Messag
     """
     start_ns = messages[0].sent.time
     end_ns = messages[-1].sent.time
-    hitting_faults = {number for message in messages for number in message.faults}
-    candidates = [fault for fault in faults if fault.end_ns >= start_ns]
-    concurrent = [fault for fault in candidates if fault.start_ns <= end_ns or fault.row.occurrence in hitting_faults]
+    hitting_occurrences = {number for message in messages for number in message.fault_occurrences}
+    unfinished_faults = [fault for fault in faults if fault.end_ns >= start_ns]
+    concurrent = [
+        fault for fault in unfinished_faults if fault.start_ns <= end_ns or fault.row.occurrence in hitting_occurrences
+    ]
     if concurrent:
         return concurrent
 
     reached_nodes = {message.sent.dest for message in messages}
     crashes = [
-        fault for fault in candidates if fault.row.kind == "crash" and reached_nodes.intersection(fault.row.targets)
+        fault
+        for fault in unfinished_faults
+        if fault.row.kind == "crash" and reached_nodes.intersection(fault.row.targets)
     ]
     return crashes[:1]
 
@@ -202,7 +214,7 @@ def _hops_of(recording: Recording, messages: Iterable[_Message], faults: Sequenc
             is_answer=sent.is_answer,
             commits=sent.commits,
             is_lost=message.is_lost,
-            fault=next((fault.row for fault in faults if fault.row.occurrence in message.faults), None),
+            fault=next((fault.row for fault in faults if fault.row.occurrence in message.fault_occurrences), None),
             is_repeated=first_exchange != _exchange_of(sent) and follows_fault,
             is_routine=_is_routine(message),
         )
@@ -210,6 +222,6 @@ def _hops_of(recording: Recording, messages: Iterable[_Message], faults: Sequenc
 
 def _is_routine(message: _Message) -> bool:
     """Return whether a message is a BEGIN or a plain confirmation that neither met a fault nor brought the ID."""
-    if message.faults or message.is_lost or message.brings_id:
+    if message.fault_occurrences or message.is_lost or message.is_first_with_id:
         return False
     return message.sent.type.startswith(("BEGIN", "answer to "))  # Errors and empty answers have other labels.

@@ -70,10 +70,13 @@ class Branch(msgspec.Struct):
     @property
     def doubt(self) -> Doubt | None:
         """The first prepare and the outcome that followed it, if any; None if the branch never prepared."""
-        events = iter(self.events)  # The second search continues where the first one stopped.
-        prepared = next((event for event in events if isinstance(event, Prepared)), None)
-        outcome = next((event for event in events if isinstance(event, Committed | Aborted)), None)
-        return Doubt(prepared, outcome) if prepared else None
+        prepare = None
+        for event in self.events:
+            if prepare is None and isinstance(event, Prepared):
+                prepare = event
+            elif prepare is not None and isinstance(event, Committed | Aborted):
+                return Doubt(prepare, outcome=event)
+        return None if prepare is None else Doubt(prepare, outcome=None)
 
     @property
     def is_in_doubt(self) -> bool:
@@ -112,17 +115,18 @@ class Transaction(msgspec.Struct):
 
     def is_decided_by(self, time_ns: int) -> bool:
         """Return whether a node had committed, or decided to commit, by this time."""
-        decisions = [event for event in self.decisions if event.decision == "commit"]
-        return any(event.time <= time_ns for event in (*self.events_of_type(Committed), *decisions))
+        commit_decisions = [event for event in self.decisions if event.decision == "commit"]
+        return any(event.time <= time_ns for event in (*self.events_of_type(Committed), *commit_decisions))
 
-    def is_under_way(self, settled_ns: int) -> bool:
-        """Return whether it is unfinished, but not yet overdue: it was active after the cutoff `settled_ns`.
+    def is_under_way(self, cutoff_ns: int) -> bool:
+        """Return whether it is unfinished, but not yet overdue: it was active after the cutoff.
 
         A transaction that was already decided by the cutoff gets no more time. See `settled_by_ns`.
         """
-        is_active = any(event.time > settled_ns for event in (*self.decisions, *self.events_of_type(TransactionEvent)))
+        all_events = (*self.decisions, *self.events_of_type(TransactionEvent))
+        is_active = any(event.time > cutoff_ns for event in all_events)
         is_finished = self.is_committed or bool(self.events_of_type(Aborted))
-        return is_active and not is_finished and not self.is_decided_by(settled_ns)
+        return is_active and not is_finished and not self.is_decided_by(cutoff_ns)
 
 
 @cached_per_recording

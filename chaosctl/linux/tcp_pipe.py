@@ -11,8 +11,8 @@ again until it has healed. Only a reset, or a power cut of the sender, loses the
 A fault can also aim at one message of an application, such as a COMMIT. A `Labeller` finds those messages in the bytes.
 The pipe then splits the bytes in front of that message, so that the earlier ones still arrive on time.
 
-The proxy cannot always tell which node opened a connection. Such a connection has several *routes*, one for each node
-that may have, and gets the faults of all of them. It is *ambiguous* if those faults differ.
+The proxy cannot always tell which node opened a connection. Such a connection gets the faults of every link that it
+may be using. It is *ambiguous* if those faults differ.
 """
 
 import fcntl
@@ -82,8 +82,10 @@ class _Part:
 
     data: bytes
     messages: list[LabelledMessage] = field(default_factory=list)
-    delay_ns: int | None = 0
-    """The delay that a fault adds to these bytes. None if a fault resets the connection in their place."""
+    delay_ns: int = 0
+    """The delay that a fault adds to these bytes."""
+    is_reset: bool = False
+    """Whether a fault resets the connection in their place."""
 
 
 class _InFlight(NamedTuple):
@@ -126,8 +128,7 @@ class Endpoint:
 
     stream: trio.SocketStream
     nodes: list[str]
-    gone: trio.Event = field(default_factory=trio.Event)
-    """Set when the program's socket no longer accepts data."""
+    stopped_receiving: trio.Event = field(default_factory=trio.Event)
     was_reset: bool = False
 
     async def receive(self) -> bytes:
@@ -135,7 +136,7 @@ class Endpoint:
         try:
             return await self.stream.receive_some(MAX_SEGMENT_BYTES)
         except trio.BrokenResourceError as error:
-            self._mark_gone(error)
+            self._note_broken(error)
             return b""
 
     async def send(self, segment: _Segment) -> None:
@@ -146,12 +147,12 @@ class Endpoint:
             else:
                 await self.stream.send_eof()
         except trio.BrokenResourceError as error:
-            self._mark_gone(error)
+            self._note_broken(error)
 
     async def flush(self) -> None:
         """Wait until all that was sent is acknowledged. A reset discards the rest."""
         with trio.move_on_after(MAX_FLUSH_S):
-            while not self.gone.is_set() and self._has_unacknowledged_data():  # noqa: ASYNC110 - Linux has no event for it.
+            while not self.stopped_receiving.is_set() and self._has_unacknowledged_data():  # noqa: ASYNC110 - Linux has no event for it.
                 await trio.sleep(FLUSH_POLL_S)
 
     def reset(self) -> None:
@@ -167,11 +168,11 @@ class Endpoint:
         zero = struct.pack("i", 0)
         return fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, zero) != zero
 
-    def _mark_gone(self, error: trio.BrokenResourceError) -> None:
+    def _note_broken(self, error: trio.BrokenResourceError) -> None:
         # Linux reports a reset only to the first call that meets it. If that is `send`, then `receive` sees what looks
         # like an orderly close. So we remember the reset here, for both.
         self.was_reset |= isinstance(error.__cause__, ConnectionResetError)
-        self.gone.set()
+        self.stopped_receiving.set()
 
 
 class Pipe:
@@ -182,7 +183,7 @@ class Pipe:
         context: ProxyContext,
         sender: Endpoint,
         receiver: Endpoint,
-        labels: LabelledConnection | None,
+        labelled_connection: LabelledConnection | None,
         *,
         from_client: bool,
     ) -> None:
@@ -191,11 +192,11 @@ class Pipe:
         self._clock = context.clock
         self._sender = sender
         self._receiver = receiver
-        self._labels = labels
+        self._labelled_connection = labelled_connection
         self._from_client = from_client
 
-        # There are several routes only if it is unknown which node has connected.
-        self._routes = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
+        # There are several links only if it is unknown which node has connected.
+        self._possible_links = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
         self._power_cuts_at_open = {node: context.network.power_cuts[node] for node in sender.nodes}
 
         # The segments in flight, from `read` to `deliver`. `read` parks while they exceed MAX_IN_FLIGHT_BYTES.
@@ -222,7 +223,7 @@ class Pipe:
         if self._is_partitioned():
             await self._context.sleep(RETRANSMIT_NS)
             has_waited = self._sender.is_open()
-        await self._wait_for_arrival(_Flag.SYN, await self._route(_Flag.SYN))
+        await self._wait_for_arrival(_Flag.SYN, await self._send_into_network(_Flag.SYN))
         if has_waited and not self._sender.is_open():
             raise ConnectionResetError
 
@@ -230,7 +231,7 @@ class Pipe:
         """Transmit the sender's data, followed by its close, its reset, or both."""
         while data := await self._sender.receive():
             for part in self._split_at_faults(data):
-                if part.delay_ns is None:
+                if part.is_reset:
                     await self._transmit(_Flag.RST)  # Behind the earlier messages, which still arrive.
                     return
                 await self._transmit_data(part.data, part.messages, part.delay_ns)
@@ -239,7 +240,7 @@ class Pipe:
             await self._transmit(_Flag.FIN)
         # After a close, the sender may still read, or it may be gone. We learn that it is gone when the other direction
         # fails to send to it. Then the receiver gets a reset, as it would over a direct connection.
-        await self._sender.gone.wait()
+        await self._sender.stopped_receiving.wait()
         await self._transmit(_Flag.RST)
 
     async def deliver(self) -> None:
@@ -254,9 +255,9 @@ class Pipe:
                 await self._receiver.flush()
                 raise ConnectionResetError
             await self._receiver.send(segment)
-            if self._labels is not None and not self._receiver.gone.is_set():
+            if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
                 for message in messages:
-                    self._labels.delivered(message)
+                    self._labelled_connection.delivered(message)
             if segment is _Flag.FIN:
                 self.closed.set()
 
@@ -273,53 +274,53 @@ class Pipe:
         any other task can end it.
         """
         parts = [_Part(data)]
-        if self._labels is None:
+        if self._labelled_connection is None:
             return parts
 
         part_start = 0
-        for message_start, message in self._labels.read(data, from_client=self._from_client):
+        for message_start, message in self._labelled_connection.read(data, from_client=self._from_client):
             delay_ns = self._network.intercept(message)
-            is_hit = delay_ns != 0
-            if is_hit:
+            is_reset = delay_ns is None
+            if is_reset or delay_ns:
                 boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
                 parts[-1].data = data[part_start:boundary]
-                parts.append(_Part(data[boundary:], delay_ns=delay_ns))
+                parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0, is_reset=is_reset))
                 part_start = boundary
             parts[-1].messages.append(message)
-            if delay_ns is None:
+            if is_reset:
                 break
         return parts
 
     async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
         """Transmit data in segments. The messages count as part of the last one."""
         while data:
-            size = await self._take_turn()
+            size = await self._wait_for_room()
             segment, data = data[:size], data[size:]
             is_last = not data
             await self._transmit(segment, messages if is_last else (), delay_ns)
 
-    async def _take_turn(self) -> int:
+    async def _wait_for_room(self) -> int:
         """Wait until the window and the link have room, and return how many bytes the next segment may have."""
         while self._in_flight_bytes >= MAX_IN_FLIGHT_BYTES:
             await self._window_waiters.park()
         size = MAX_SEGMENT_BYTES
-        for route in self._routes:
-            if bandwidth := self._network.bandwidth(*route):
+        for link in self._possible_links:
+            if bandwidth := self._network.bandwidth(*link):
                 size = min(size, math.ceil(bandwidth * TURN_NS / NS_PER_S))
                 # Queue behind the link's other connections, and then wait until it is booked at most one turn ahead.
-                async with self._context.bandwidth_turns[route]:
-                    while self._network.busy_until_ns(*route) > self._clock.now_ns() + TURN_NS:
+                async with self._context.bandwidth_turns[link]:
+                    while self._network.busy_until_ns(*link) > self._clock.now_ns() + TURN_NS:
                         await self._context.sleep(TURN_NS // 4)
         return size
 
     async def _transmit(self, segment: _Segment, messages: Sequence[LabelledMessage] = (), delay_ns: int = 0) -> None:
         self._in_flight_bytes += _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
-        due_ns = await self._route(segment, messages) + delay_ns
+        due_ns = await self._send_into_network(segment, messages) + delay_ns
         self._send_channel.send_nowait(_InFlight(segment, due_ns, messages))
 
-    async def _route(self, segment: _Segment, messages: Sequence[LabelledMessage] = ()) -> int:
-        """Return when a segment arrives that is sent now; waits while a partition stops it."""
-        transits = self._transits(segment)
+    async def _send_into_network(self, segment: _Segment, messages: Sequence[LabelledMessage] = ()) -> int:
+        """Send a segment until no partition stops it, and return when it arrives. Adds its faults to `messages`."""
+        transits = self._describe_on_each_link(segment)
         while True:
             deliveries = [self._network.route(transit, self._clock.now_ns()) for transit in transits]
             for message in messages:
@@ -327,7 +328,7 @@ class Pipe:
             self._count_if_ambiguous(deliveries)
             if self._has_sender_lost_power() or any(delivery.dropped == RESET for delivery in deliveries):
                 raise ConnectionResetError
-            # The segment must get through on every possible route, and the slowest one decides when it arrives.
+            # The segment must get through on every possible link, and the slowest one decides when it arrives.
             if all(delivery.deliver_at for delivery in deliveries):
                 return max(delivery.deliver_at[0] for delivery in deliveries)
             await self._context.sleep(RETRANSMIT_NS)
@@ -338,7 +339,7 @@ class Pipe:
             await self._clock.sleep_until(due_ns)
         while self._is_partitioned():
             await self._context.sleep(RETRANSMIT_NS)
-            await self._clock.sleep_until(await self._route(segment))
+            await self._clock.sleep_until(await self._send_into_network(segment))
 
     def _count_if_ambiguous(self, deliveries: list[Delivery]) -> None:
         """Count this connection if its sender is unknown, and the faults differ between the possible senders."""
@@ -348,16 +349,16 @@ class Pipe:
 
     def _has_sender_lost_power(self) -> bool:
         """Return whether every node that may be the sender has lost power since the connection opened."""
-        return all(self._network.power_cuts[node] > earlier for node, earlier in self._power_cuts_at_open.items())
+        return all(self._network.power_cuts[node] > count for node, count in self._power_cuts_at_open.items())
 
     def _is_partitioned(self) -> bool:
-        return any(self._network.blocking_fault(transit) is not None for transit in self._transits(b""))
+        return any(self._network.blocking_fault(transit) is not None for transit in self._describe_on_each_link(b""))
 
-    def _transits(self, segment: _Segment) -> list[MessageInTransit]:
-        """Describe a segment to the network, once for each route that it may be taking."""
+    def _describe_on_each_link(self, segment: _Segment) -> list[MessageInTransit]:
         size = _data_bytes(segment)
         return [
-            MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size) for source, dest in self._routes
+            MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size)
+            for source, dest in self._possible_links
         ]
 
 

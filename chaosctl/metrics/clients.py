@@ -78,7 +78,7 @@ class Throughput:
         for selection, samples in demand.by_slice.items():
             spans = observed.phases.spans(selection.phase)
             # The time in which the cluster was still starting does not count.
-            length_ns = sum(end - max(start, demand.started_ns) for start, end in spans)
+            length_ns = sum(end - max(start, demand.startup_end_ns) for start, end in spans)
             if length_ns > 0 and not selection.side:  # Throughput has no values by side.
                 per_second = successes[selection] * NS_PER_S / length_ns
                 values.append(selection.measured_value(per_second, samples=len(samples)))

@@ -1,14 +1,13 @@
-"""Consistency as clients saw it: lost writes, stale reads, and the time until a write is visible everywhere.
+"""Consistency as clients saw it: lost writes, stale reads, and conflicting values.
 
 `history/visibility/` compares reads with writes, in the same way for patterns, programs and servers. Events of the
-nodes add what no read can show: messages that a broker dropped, and the steps of transfers and orders.
+nodes add what no read can show, such as the messages that a broker dropped.
 
-A read *misses* a write that was acknowledged before the read began and that it does not show. Such a read is *stale*.
-The *lag* of a write is the interval in which it was not yet visible everywhere. At the end of a run, when the system
-has had time to recover, clients make *final reads*. A write that even those miss is *lost*.
+A read is *stale* if it misses a write that was acknowledged before the read began. At the end of a run, when the system
+has had time to recover, clients make *final reads*. A write that even those miss is *lost*:
 
-    write acknowledged     read misses it     read misses it     read shows it
-    |---------------- lag --------------------|
+    write 1 acknowledged     read misses it     final read misses it
+                             stale read         lost write
 """
 
 from collections import defaultdict
@@ -20,30 +19,24 @@ from chaosctl.experiment.metric_needs import AnyOf, MetricNeed
 from chaosctl.history.calls import Call, successful_calls
 from chaosctl.history.deliveries import acknowledged_messages, lost_messages
 from chaosctl.history.effects import final_reading, final_traces
-from chaosctl.history.event_types.business import Settled
-from chaosctl.history.event_types.transactions import Damaged, Repaired
-from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.phases import ALL, PhaseName
+from chaosctl.history.phases import ALL
 from chaosctl.history.recording import Recording
 from chaosctl.history.stock_levels import had_level, stock_levels
-from chaosctl.history.visibility import DATA_TYPES, visibility_of
+from chaosctl.history.visibility import COMPARE_BY_WORKLOAD, visibility_of
 from chaosctl.metrics.metric import (
     PHASES,
     Dimension,
     Direction,
-    Interval,
     Observation,
     Observed,
     counts_by_phase,
-    longest_duration,
     shares_by_phase,
 )
-from chaosctl.metrics.transactions import transfers_of
 
-WORKLOADS_WITH_FINAL_READS = tuple(DATA_TYPES)
+WORKLOADS_WITH_FINAL_READS = tuple(COMPARE_BY_WORKLOAD)
 
-WORKLOADS_WITH_CONCURRENT_READS = tuple(name for name in DATA_TYPES if name != "tasks")
+WORKLOADS_WITH_CONCURRENT_READS = tuple(name for name in COMPARE_BY_WORKLOAD if name != "tasks")
 """Workloads that also read while they write."""
 
 
@@ -89,57 +82,18 @@ class StaleReads:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
+        all_reads = []
         reads_by_side: defaultdict[str, list[Observation]] = defaultdict(list)
         for call, is_stale in chain(_value_reads(observed.recording), _stock_reads(observed.recording)):
             read = Observation(call.invoked.time, is_hit=is_stale)
-            reads_by_side[""].append(read)  # All sides together.
+            all_reads.append(read)
             read_side = observed.phases.side_at(call.invoked.node, call.invoked.time)
             if read_side is not None:
                 reads_by_side[read_side].append(read)
 
-        values = []
+        values = shares_by_phase(observed, all_reads)
         for side, reads in sorted(reads_by_side.items()):
             values += shares_by_phase(observed, reads, side)
-        return values
-
-
-class ConvergenceTime:
-    """Longest time until a write was visible everywhere.
-
-    It runs from the acknowledgement to the last read that missed the write, so it is as precise as reads are frequent.
-    A transfer takes from its first commit to its last, an order until it is settled, and a discrepancy until it is
-    repaired. A phase counts only its own part: `after` is the time from the end of a fault.
-
-    The time is a lower bound (`at_least`) if a write never became visible, or if a stale read may lack older writes
-    than it shows: a counter's sum and a register's newer value hide them. Sets hide nothing.
-    """
-
-    unit: ClassVar[str] = "s"
-    better: ClassVar[Direction] = "lower"
-    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)),)
-
-    def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return the longest time per phase; nothing if no write could be observed."""
-        write_lags = _write_lags(observed.recording)
-        lags = [*write_lags, *_transfer_lags(observed), *_order_lags(observed), *_repair_lags(observed)]
-        if not lags:
-            return []
-
-        hidden_lags = _hidden_lags(observed.recording)
-        values = []
-        for phase in PHASES:
-            parts = _clip_to_phase(phase, lags, observed)
-            if not parts:
-                continue
-            value = longest_duration(parts, phase=phase)
-            longest_s = value.value or 0
-            # The true time may be longer if a read could have hidden a longer lag, or if a write never arrived.
-            may_hide_longer = any(part.seconds > longest_s for part in _clip_to_phase(phase, hidden_lags, observed))
-            never_converged = any(part.is_open for part in _clip_to_phase(phase, write_lags, observed))
-            if may_hide_longer or never_converged:
-                value.mark_as_lower_bound()
-            values.append(value)
         return values
 
 
@@ -223,82 +177,3 @@ def _stock_reads(recording: Recording) -> Iterator[_CheckedRead]:
             for stock, left in call.result["left"].items()
         )
         yield _CheckedRead(call, is_stale=not is_current)
-
-
-# Lags.
-
-
-def _write_lags(recording: Recording) -> list[Interval]:
-    """Return for each acknowledged write how long reads missed it.
-
-    If a run has only final reads, it does not show when a write arrived, and the result is empty.
-    """
-    visibility = visibility_of(recording)
-    if all(read.call.invoked.final for read in visibility.reads):
-        return []
-
-    last_miss_ns = {}
-    last_final_reads = {}
-    for read in visibility.reads:
-        # An `unmerged` write had not reached the node either, although the read returned a newer value.
-        for write in read.missed + read.unmerged:
-            last_miss_ns[write] = read.call.invoked.time
-        if read.call.invoked.final:
-            last_final_reads[read.call.invoked.node, read.key] = read
-    # Clients may repeat a final read. Only the last one of each node and key says that a write never arrived.
-    never_seen = {write for read in last_final_reads.values() for write in read.missed}
-
-    lags = []
-    for write in visibility.writes:
-        if write.call.outcome == "ok":
-            acknowledged_ns = write.call.ended_ns
-            until_ns = last_miss_ns.get(write, acknowledged_ns)
-            lags.append(Interval(acknowledged_ns, until_ns, is_open=write in never_seen))
-    return lags
-
-
-def _hidden_lags(recording: Recording) -> list[Interval]:
-    """Return for how long stale reads may have lacked a write without showing it.
-
-    A counter that is 1 too low may lack the newest increment, or a much older one. These intervals assume the oldest.
-    """
-    return [
-        Interval(read.oldest_hidden.call.ended_ns, read.call.invoked.time)
-        for read in visibility_of(recording).reads
-        if read.oldest_hidden
-    ]
-
-
-def _clip_to_phase(phase: PhaseName, lags: list[Interval], observed: Observed) -> list[Interval]:
-    """Return the longest part of each lag within a phase; nothing if the run has no such phase."""
-    if phase == ALL:
-        return lags
-    spans = observed.phases.spans(phase)
-    if not spans:
-        return []
-    longest_parts = []
-    for lag in lags:
-        parts = [lag.within(*span) for span in spans]
-        longest_parts.append(max(parts, key=lambda part: part.seconds))
-    return longest_parts
-
-
-def _transfer_lags(observed: Observed) -> list[Interval]:
-    """Return for each transfer the time from its first commit to its last."""
-    return [transfer.partial for transfer in transfers_of(observed)]
-
-
-def _order_lags(observed: Observed) -> list[Interval]:
-    """Return for each order of a shop the time from its request until it was settled."""
-    if not was_emitted(observed.recording, "stocked", "settled"):
-        return []
-    settled_ns = {event.order: event.time for event in events_of(observed.recording, Settled)}
-    orders = successful_calls(observed.recording, "order")
-    return [observed.interval(call.invoked.time, settled_ns.get(call.result["number"])) for call in orders]
-
-
-def _repair_lags(observed: Observed) -> list[Interval]:
-    """Return for each piece of damaged data the time until it was repaired."""
-    repaired_ns = {event.subject: event.time for event in events_of(observed.recording, Repaired)}
-    damage = events_of(observed.recording, Damaged)
-    return [observed.interval(event.time, repaired_ns.get(event.subject)) for event in damage]

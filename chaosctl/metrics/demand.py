@@ -9,7 +9,7 @@ if it got no answer in time, or a slow one. Four rules turn operations into samp
 1. If clients send at a fixed rate, each operation has weight 1. Without a rate, they send as fast as they get answers,
    and an operation weighs as much as it took. Otherwise a thousand fast refusals would outweigh one long hang.
 2. An operation counts at the time at which it was due. But if a fault starts while it is under way and affects it, it
-   counts for that fault (`Demand.charged_at`).
+   counts for that fault (`Demand.attributed_time_ns`).
 3. An operation that hangs until a fault ends, and is answered then, is no success of the system during that fault
    (`Demand._make_sample`).
 4. The start of a cluster is no outage. Operations that failed before its first answer are left out.
@@ -33,7 +33,7 @@ SLOW_FACTOR = 4
 WAITED_FACTOR = 2
 """An answer after a fault may have waited for its end if it took this many times the slowest answer during it."""
 
-MAX_START_SHARE = 0.5
+MAX_STARTUP_SHARE = 0.5
 """A system that gives no answer in this share of the duration is not starting. It is unavailable."""
 
 
@@ -81,30 +81,29 @@ class Demand:
 
     def __init__(self, recording: Recording) -> None:
         self.phases = Phases.of(recording)
-        self.is_weighted = recording.info.is_closed_loop
-        """Whether the workload has no rate, so that operations weigh as much as they took."""
+        self.has_rate = not recording.info.is_closed_loop
+        """Whether clients send at a fixed rate. Otherwise each sends its next operation when it has an answer."""
         all_calls = sorted(workload_calls(recording), key=lambda call: call.due_ns)
-        self.started_ns = _end_of_startup_ns(all_calls, self.phases)
-        """When the system had started. 0 if no operation failed before that."""
-        self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.started_ns]
+        self.startup_end_ns = _end_of_startup_ns(all_calls, self.phases)
+        """Failures before this time are left out (rule 4)."""
+        self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.startup_end_ns]
         """The operations that count, in the order in which they were due."""
 
-        self._slow_ns = _slow_latencies(self.calls, self.phases)
-        """For each kind of operation, the latency above which an answer is slow."""
+        self._slow_above_ns_by_f = _slow_latencies(self.calls, self.phases)
         self._fault_starts = sorted(fault.start_ns for fault in self.phases.faults)
         self._fault_ends = sorted(fault.end_ns for fault in self.phases.faults if fault.start_ns < fault.end_ns)
         self._split_times = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
         """The times at which a long operation is split, because its phase or side may change there."""
-        self._slowest_in_fault = self._slowest_answers_in_faults()
+        self._slowest_ns_by_node_and_fault_end = self._slowest_answers_in_faults()
 
         self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
         self.by_slice = self._group_by_slice()
 
     def is_affected(self, call: Call) -> bool:
         """Return whether an operation got no answer in time, or a slow one."""
-        return not call.is_in_time or call.elapsed_ns > self._slow_ns[call.invoked.f]
+        return not call.is_in_time or call.elapsed_ns > self._slow_above_ns_by_f[call.invoked.f]
 
-    def charged_at(self, call: Call) -> int:
+    def attributed_time_ns(self, call: Call) -> int:
         """Return the time at which an operation counts, which is normally when it was due.
 
         If it was still within its usual latency when a fault started, and then failed or became slow, it counts at the
@@ -113,7 +112,7 @@ class Demand:
         fault_ns = _next_after(self._fault_starts, call.due_ns)
         if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
             return call.due_ns
-        was_already_slow = fault_ns - call.due_ns > self._slow_ns[call.invoked.f]
+        was_already_slow = fault_ns - call.due_ns > self._slow_above_ns_by_f[call.invoked.f]
         return call.due_ns if was_already_slow else fault_ns
 
     def _samples_of(self, call: Call) -> Iterator[Sample]:
@@ -122,8 +121,8 @@ class Demand:
         Without a rate, an affected operation is split wherever a fault starts or ends, so that each phase gets its part
         of a long hang. Of an operation with a normal latency, only the part before the first split counts.
         """
-        start_ns = self.charged_at(call)
-        if not self.is_weighted:
+        start_ns = self.attributed_time_ns(call)
+        if self.has_rate:
             yield self._make_sample(call, start_ns, weight=1)
             return
 
@@ -143,17 +142,17 @@ class Demand:
         - Due at 4.5 s and answered at 5.001 s: it had to wait for the heal, so it is no success during the fault.
         - Due at 4.999 s and answered at 5.001 s: it shows nothing about the fault, so it counts after the fault.
         """
-        counted_at_ns = time_ns
+        phase_time_ns = time_ns
         outlasted_fault = False
         fault_end_ns = self._fault_end_after(time_ns)
         if fault_end_ns is not None and self._may_have_waited_for(call, fault_end_ns):
             if self.is_affected(call):
                 outlasted_fault = True
             else:
-                counted_at_ns = fault_end_ns
+                phase_time_ns = fault_end_ns
 
-        phase = self.phases.phase_at(counted_at_ns)
-        side = self.phases.side_at(call.invoked.node, counted_at_ns)
+        phase = self.phases.phase_at(phase_time_ns)
+        side = self.phases.side_at(call.invoked.node, phase_time_ns)
         return Sample(call, time_ns, weight, phase=phase, side=side or "", outlasted_fault=outlasted_fault)
 
     def _may_have_waited_for(self, call: Call, fault_end_ns: int) -> bool:
@@ -163,7 +162,8 @@ class Demand:
         """
         if not call.is_in_time or call.ended_ns < fault_end_ns:
             return False
-        return call.elapsed_ns > WAITED_FACTOR * self._slowest_in_fault[call.invoked.node, fault_end_ns]
+        slowest_in_fault_ns = self._slowest_ns_by_node_and_fault_end[call.invoked.node, fault_end_ns]
+        return call.elapsed_ns > WAITED_FACTOR * slowest_in_fault_ns
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
@@ -217,12 +217,12 @@ def slices_of(phases: Sequence[PhaseName], side: str, f: str, node: str) -> list
 def _end_of_startup_ns(calls: Sequence[Call], phases: Phases) -> int:
     """Return until when failures are due to the start of the cluster: its first answer, or an earlier fault.
 
-    Return 0 if there is nothing to leave out, or if the start took longer than MAX_START_SHARE allows.
+    Return 0 if there is nothing to leave out, or if the start took longer than MAX_STARTUP_SHARE allows.
     """
     answered_ns = min((call.ended_ns for call in calls if call.is_in_time), default=phases.end_ns)
     started_ns = min([answered_ns, *(fault.start_ns for fault in phases.faults)])
     has_failures = any(not call.is_in_time and call.due_ns < started_ns for call in calls)
-    return started_ns if has_failures and started_ns <= MAX_START_SHARE * phases.duration_ns else 0
+    return started_ns if has_failures and started_ns <= MAX_STARTUP_SHARE * phases.duration_ns else 0
 
 
 def _slow_latencies(calls: Sequence[Call], phases: Phases) -> defaultdict[str, int]:

@@ -141,22 +141,21 @@ def _find_outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
     last_call_end_ns = max((call.ended_ns for call in calls), default=0)
     gap_ends_ns = [*answers_ns, min(last_call_end_ns, demand.phases.end_ns)]
 
-    starts_by_end: dict[int, int] = {}  # For the end of each gap, the start of its outage.
+    outage_starts_by_gap_end: dict[int, int] = {}
     for call in filter(demand.is_affected, calls):
-        waiting_since_ns = max(demand.charged_at(call), demand.started_ns)
+        waiting_since_ns = max(demand.attributed_time_ns(call), demand.startup_end_ns)
         first_gap = bisect_right(answers_ns, waiting_since_ns)
         had_to_wait = waiting_since_ns < call.ended_ns or not call.is_answered
-        if had_to_wait and gap_ends_ns[first_gap] not in starts_by_end:
-            starts_by_end[gap_ends_ns[first_gap]] = waiting_since_ns
+        if had_to_wait and gap_ends_ns[first_gap] not in outage_starts_by_gap_end:
+            outage_starts_by_gap_end[gap_ends_ns[first_gap]] = waiting_since_ns
 
-        if demand.is_weighted:
-            # The workload has no rate, so a client sends its next operation only after an answer. If all clients hang,
-            # no new operation becomes due to mark the later gaps. So each later gap in which this operation still waits
-            # is an outage from its very start.
+        if not demand.has_rate:
+            # A client sends its next operation only after an answer. If all clients hang, no new operation becomes due
+            # to mark the later gaps. So each later gap in which this operation still waits is an outage from its start.
             last_gap = bisect_left(answers_ns, call.ended_ns)
             for gap in range(first_gap + 1, last_gap + 1):
-                starts_by_end[gap_ends_ns[gap]] = answers_ns[gap - 1]
-    return [(start_ns, end_ns) for end_ns, start_ns in starts_by_end.items() if start_ns < end_ns]
+                outage_starts_by_gap_end[gap_ends_ns[gap]] = answers_ns[gap - 1]
+    return [(start_ns, end_ns) for end_ns, start_ns in outage_starts_by_gap_end.items() if start_ns < end_ns]
 
 
 def _outages_caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
@@ -191,7 +190,7 @@ def _measure_recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next
     start = bisect_left(calls, fault_end_ns, key=lambda call: call.due_ns)
     stop = bisect_left(calls, until_ns, key=lambda call: call.due_ns)
     # An operation that the next fault caught under way counts for that fault, and not for this recovery.
-    later_calls = [call for call in calls[start:stop] if demand.charged_at(call) < until_ns]
+    later_calls = [call for call in calls[start:stop] if demand.attributed_time_ns(call) < until_ns]
 
     failures = [call for call in later_calls if not call.is_in_time]
     recovered_ns = failures[-1].due_ns if failures else fault_end_ns

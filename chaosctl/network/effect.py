@@ -7,10 +7,6 @@ what n1 sends:
 
 `skip` and `limit` narrow the selection by counting. With `skip=2, limit=1`, the effect selects only the third message
 that matches. After that message the effect is *spent*, and `on_spent` lets the fault end.
-
-The services of an application exchange TCP streams. An ordinary effect treats the chunks of such a stream as its
-messages. An *aimed* effect selects the messages that the proxy has parsed out of the stream, such as a COMMIT (see
-labelled.py).
 """
 
 from __future__ import annotations
@@ -37,8 +33,8 @@ class Effect:
     matches: MessageFilter
     message_id: int | None = None
     """If set, select only the message with this ID, and ignore `matches`, `skip` and `limit`."""
-    is_aimed: bool = False
-    """Whether it selects parsed messages by their label, instead of the chunks of a TCP stream."""
+    selects_by_label: bool = False
+    """Whether it selects messages inside a TCP stream, such as a COMMIT (labelled.py), and not the stream's chunks."""
     skip: int = 0
     """Number of matching messages to leave alone first."""
     limit: int | None = None
@@ -86,7 +82,7 @@ class Effect:
     @classmethod
     def on_message(cls, message_id: int, *, reset: float = 0.0) -> Effect:
         """Return an effect on one labelled message."""
-        return cls(lambda _source, _dest, _type: True, is_aimed=True, message_id=message_id, reset=reset)
+        return cls(lambda _source, _dest, _type: True, selects_by_label=True, message_id=message_id, reset=reset)
 
     @property
     def is_packet_level(self) -> bool:
@@ -105,9 +101,9 @@ class Effect:
         if not self.skip and self.limit is None:
             return True
 
-        link = (message.source, message.dest) if self.per_link else None
-        count = self._match_counts.get(link, 0) + 1
-        self._match_counts[link] = count
+        ends = (message.source, message.dest) if self.per_link else None
+        count = self._match_counts.get(ends, 0) + 1
+        self._match_counts[ends] = count
         if count <= self.skip:
             return False
         return self.limit is None or count <= self.skip + self.limit
@@ -121,24 +117,23 @@ class Effect:
             return False
         return self._match_counts.get(None, 0) >= self.skip + self.limit
 
-    def apply(self, times: list[int], now_ns: int, message: MessageInTransit, link: Link, random: Random) -> list[int]:
-        """Return the arrival `times` of a message after this effect's loss, duplication, bandwidth and delay.
-
-        `times` has one entry in ns for each copy of the message. An empty result means that the message is lost.
-        """
+    def apply(
+        self, arrivals_ns: list[int], now_ns: int, message: MessageInTransit, link: Link, random: Random
+    ) -> list[int]:
+        """Return when each copy of a message arrives after this effect. An empty result means that it is lost."""
         if self.loss and random.random() < self.loss:
             return []
         if self.duplicate and random.random() < self.duplicate:
             # The copy travels on its own, so it draws its own latency from the link.
-            times = [*times, now_ns + round(link.latency(random) * NS_PER_S)]
+            arrivals_ns = [*arrivals_ns, now_ns + round(link.latency(random) * NS_PER_S)]
         if self.bandwidth is not None:
             wait_ns = self._enqueue(now_ns, message, self.bandwidth)
             if wait_ns is None:
                 return []
-            times = [time + wait_ns for time in times]
+            arrivals_ns = [time_ns + wait_ns for time_ns in arrivals_ns]
         if self.delay is not None and (not self.reorder or random.random() < self.reorder):
-            times = [time + round(self.delay(random) * NS_PER_S) for time in times]
-        return times
+            arrivals_ns = [time_ns + round(self.delay(random) * NS_PER_S) for time_ns in arrivals_ns]
+        return arrivals_ns
 
     def _enqueue(self, now_ns: int, message: MessageInTransit, bandwidth: float) -> int | None:
         """Queue a message on its link. Returns the ns until its last byte is sent, or None if the queue is full.
@@ -146,12 +141,12 @@ class Effect:
         A link sends one message after another. At 1000 bytes per second, two messages of 100 bytes that are sent
         together take 0.1 s and 0.2 s.
         """
-        link = (message.source, message.dest)
-        start_ns = max(now_ns, self.busy_until_ns.get(link, 0))
+        ends = (message.source, message.dest)
+        start_ns = max(now_ns, self.busy_until_ns.get(ends, 0))
         if self.max_queue_s is not None and start_ns - now_ns > self.max_queue_s * NS_PER_S:
             return None
         end_ns = start_ns + round(message.size * NS_PER_S / bandwidth)
-        self.busy_until_ns[link] = end_ns
+        self.busy_until_ns[ends] = end_ns
         return end_ns - now_ns
 
 

@@ -4,8 +4,8 @@ A `Link` has the latency, loss and duplication that the experiment configures. A
 network has no clock and carries no data: callers ask `route` when a message is sent, and `blocking_fault` when it
 arrives. A partition therefore also drops the messages that are in transit when it starts.
 
-Each effect belongs to an *occurrence*, one activation of a fault. The network names occurrences by their numbers, so
-that the message log can say which fault dropped or delayed a message. A *cut* is an effect that drops all it selects.
+Suppose that a partition and a delay both select a message. The partition is a *cut*, an effect that drops all it
+selects, so it decides alone. The `Delivery` has its number in faults.jsonl (`Effect.occurrence`), for the message log.
 
 Programs that talk over TCP need two additions. The TCP proxy, which forwards their connections, calls `intercept` for
 each message that it recognises in a stream. And a run may have a `PacketNetwork`, a process that forwards the IP
@@ -21,7 +21,7 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
-from chaosctl.experiment.latency import ConstantSampler, mean_ns, sampler
+from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import LinkRule, NetworkTable, is_client
 from chaosctl.network.effect import Effect, HeldMessage
 from chaosctl.network.labelled import LabelledMessage
@@ -44,13 +44,12 @@ class Network:
     """All links of a run, and the active effects on them.
 
     `table` is the experiment's `[network]` table, and `placement` has the nodes of each role, because a rule for links
-    may name a role. `mean_ns` is the mean latency of a link that no rule changes.
+    may name a role.
     """
 
     def __init__(self, table: NetworkTable, placement: Mapping[str, Sequence[str]], random: Random) -> None:
-        self.mean_ns = mean_ns(table.latency)
-        self._table = table
-        self._hosts = {role: frozenset(nodes) for role, nodes in placement.items()}
+        self._config = table
+        self._nodes_by_role = {role: frozenset(nodes) for role, nodes in placement.items()}
         self._random = random
         self._default_latency = sampler(table.latency)
         self._rule_latencies = [sampler(rule.latency) if rule.latency else None for rule in table.links]
@@ -59,7 +58,7 @@ class Network:
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []  # A subset of the effects.
-        self._packets: PacketNetwork | None = None
+        self._packet_network: PacketNetwork | None = None
         self.connected_nodes: set[str] = set()
         """The nodes that the TCP proxy has forwarded a connection to. The runner reports servers that nobody used."""
         self.power_cuts: Counter[str] = Counter()
@@ -72,15 +71,15 @@ class Network:
         message, and nothing would repair its loss. So requests are lost or duplicated only if a rule or a fault names
         clients.
         """
-        self._packets = packets
-        rules = [rule if rule.selects_clients else rule.model_copy(update=LOSSLESS) for rule in self._table.links]
-        self._table = self._table.model_copy(update=LOSSLESS | {"links": rules})
+        self._packet_network = packets
+        rules = [rule if rule.selects_clients else rule.model_copy(update=LOSSLESS) for rule in self._config.links]
+        self._config = self._config.model_copy(update=LOSSLESS | {"links": rules})
 
     def cut_power(self, node: str) -> None:
         """Count a power cut of a node, and discard the data that its sockets have not sent yet."""
         self.power_cuts[node] += 1
-        if self._packets:
-            self._packets.cut_power(node)
+        if self._packet_network:
+            self._packet_network.cut_power(node)
 
     # Decisions about single messages.
 
@@ -111,14 +110,16 @@ class Network:
         delay_ns = 0
         is_reset = False
         for effect in self._effects:
-            if not effect.is_aimed or not effect.selects(message):
+            if not effect.selects_by_label or not effect.selects(message):
                 continue
             if effect.delay is not None:
                 delay_ns += to_ns(effect.delay(self._random))
-                labelled.faults.add(self._count_affected(effect))
+                effect.affected_count += 1
+                labelled.faults.add(effect.occurrence)
             elif self._random.random() < effect.reset:
                 is_reset = True
-                labelled.faults.add(self._count_affected(effect))
+                effect.affected_count += 1
+                labelled.faults.add(effect.occurrence)
             self._notify_spent([effect])
         return None if is_reset else delay_ns
 
@@ -176,8 +177,8 @@ class Network:
 
     def add_effect(self, effect: Effect) -> None:
         """Apply an effect to messages from now on."""
-        if self._packets is not None:
-            affects_packets = self._packets.add_effect(effect)
+        if self._packet_network is not None:
+            affects_packets = self._packet_network.add_effect(effect)
             if affects_packets and effect.is_packet_level:
                 return  # The effect must not also lose or duplicate the requests of clients. See `delegate_to`.
         self._effects.append(effect)
@@ -186,23 +187,23 @@ class Network:
 
     def remove_effect(self, effect: Effect, now_ns: int) -> list[tuple[MessageInTransit, Delivery]]:
         """End an effect. Returns the messages that it held, in order, routed through the remaining effects."""
-        if self._packets is not None:
-            effect.affected_count += self._packets.remove_effect(effect)
+        if self._packet_network is not None:
+            effect.affected_count += self._packet_network.remove_effect(effect)
         if effect not in self._effects:  # `add_effect` gave it only to the packet network.
             return []
         self._effects.remove(effect)
         if effect.cut:
             self._cuts.remove(effect)
-        return [(message, self._release(message, effects, effect, now_ns)) for message, effects in effect.held_messages]
+        return [(held.message, self._release(held, effect, now_ns)) for held in effect.held_messages]
 
-    def _release(self, message: MessageInTransit, effects: list[Effect], held_by: Effect, now_ns: int) -> Delivery:
+    def _release(self, held: HeldMessage, held_by: Effect, now_ns: int) -> Delivery:
         """Route a message that was held back, as if it were sent now.
 
-        Of the `effects` that selected it when it was really sent, those that are still active apply. Newer effects do
+        Of the effects that selected it when it was really sent, those that are still active apply. Newer effects do
         not apply, except for cuts: no message may cross a partition.
         """
-        remaining = [effect for effect in effects if effect in self._effects and not effect.cut]
-        delivery = self._apply_effects(message, now_ns, remaining + self._cuts_of(message))
+        remaining = [effect for effect in held.effects if effect in self._effects and not effect.cut]
+        delivery = self._apply_effects(held.message, now_ns, remaining + self._cuts_of(held.message))
         delivery.faults = (held_by.occurrence, *delivery.faults)
         return delivery
 
@@ -217,18 +218,25 @@ class Network:
         cutting = [effect for effect in effects if effect.cut]
         if cutting:
             self._notify_spent(effects)
-            return Delivery((), dropped="cut", faults=tuple(self._count_affected(effect) for effect in cutting))
+            return self._drop("cut", cutting)
 
         resetting = [effect for effect in effects if effect.reset and self._random.random() < effect.reset]
         if resetting:
             self._notify_spent(effects)
-            return Delivery((), dropped=RESET, faults=tuple(self._count_affected(effect) for effect in resetting))
+            return self._drop(RESET, resetting)
 
         holding = next((effect for effect in effects if effect.held), None)
         if holding is not None:  # No effect is spent yet: the message comes back to them when it is released.
             holding.held_messages.append(HeldMessage(message, effects))
-            return Delivery((), faults=(self._count_affected(holding),), held=True)
+            holding.affected_count += 1
+            return Delivery((), faults=(holding.occurrence,), held=True)
         return self._adjust_times(message, now_ns, effects)
+
+    def _drop(self, cause: DropCause, effects: list[Effect]) -> Delivery:
+        """Drop a message, and count it as affected by each of these effects."""
+        for effect in effects:
+            effect.affected_count += 1
+        return Delivery((), dropped=cause, faults=tuple(effect.occurrence for effect in effects))
 
     def _adjust_times(self, message: MessageInTransit, now_ns: int, effects: list[Effect]) -> Delivery:
         """Pass the link's arrival times through each effect in turn.
@@ -244,7 +252,8 @@ class Network:
                 break
             adjusted = effect.apply(times, now_ns, message, link, self._random)
             if adjusted != times:
-                faults.append(self._count_affected(effect))
+                effect.affected_count += 1
+                faults.append(effect.occurrence)
             times = adjusted
         self._notify_spent(effects)
 
@@ -257,11 +266,6 @@ class Network:
 
     def _cuts_of(self, message: MessageInTransit) -> list[Effect]:
         return [cut for cut in self._cuts if cut.matches(message.source, message.dest, message.type)]
-
-    def _count_affected(self, effect: Effect) -> int:
-        """Count one more message that the effect has affected, and return the number of its occurrence."""
-        effect.affected_count += 1
-        return effect.occurrence
 
     def _notify_spent(self, effects: list[Effect]) -> None:
         """Call `on_spent`, at most once, of each effect that has reached its limit."""
@@ -282,9 +286,9 @@ class Network:
         if is_loopback:
             link = Link(ConstantSampler(0.0))
         else:
-            link = Link(self._default_latency, self._table.loss, self._table.duplicate)
+            link = Link(self._default_latency, self._config.loss, self._config.duplicate)
 
-        for rule, latency in zip(self._table.links, self._rule_latencies, strict=True):
+        for rule, latency in zip(self._config.links, self._rule_latencies, strict=True):
             if is_loopback and not rule.source == rule.dest == source:
                 continue
             if not self._rule_matches(rule, source, dest, message_type):
@@ -311,7 +315,7 @@ class Network:
         """Return whether `name` is the name of this sender or receiver, one of its roles, or "clients" for a client."""
         if name == "clients":
             return is_client(end)
-        return name == end or end in self._hosts.get(name, ())
+        return name == end or end in self._nodes_by_role.get(name, ())
 
 
 class Delivery(msgspec.Struct, gc=False):

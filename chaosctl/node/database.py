@@ -20,13 +20,13 @@ from typing import Any, Protocol, Self
 
 import msgspec
 
+from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.role import WriteCallback
 from chaosctl.node.row_locks import RowLocks
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
 from chaosctl.node.tables import Changes, Cursor, Tables
-from chaosctl.node.wire import encode, value_decoder
 
 DEFAULT_LOCK_TIMEOUT_S = 1.0
 """Used if the pattern has no `lock_timeout` option."""
@@ -52,8 +52,8 @@ class EmbeddedDatabase:
         # What transactions read. They cannot read the store, because it also has rows that are not synced yet.
         self.rows = Tables(self._stored_under(self._row_prefix), incarnation)
         self._prepared = self._recover_prepared()
-        self._preparing: set[str] = set()  # The gids whose prepare is written, but not synced yet.
-        self._last_number = max((prepared.number for prepared in self._prepared.values()), default=0)
+        self._unsynced_gids: set[str] = set()  # Their prepare is written, but not on disk yet.
+        self._last_prepare_number = max((prepared.number for prepared in self._prepared.values()), default=0)
 
     async def open(self) -> None:
         """Do nothing: there is no server to wait for."""
@@ -85,17 +85,14 @@ class EmbeddedDatabase:
         crash_point = Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
         await self.points.reach(crash_point.pre)
-        if gid in self._prepared or gid in self._preparing:
+        if gid in self._prepared or gid in self._unsynced_gids:
             raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
 
-        self._last_number += 1
-        writes = {key: msgspec.Raw(value) for key, value in transaction.writes.items() if value is not None}
-        deletes = [key for key, value in transaction.writes.items() if value is None]
-        locked = sorted(transaction.locked)
-        prepared = PreparedTransaction(number=self._last_number, locked=locked, writes=writes, deletes=deletes)
-        transaction.detach()  # The locks now belong to `prepared`, and stay when the `async with` block ends.
+        self._last_prepare_number += 1
+        prepared = PreparedTransaction.from_transaction(transaction, number=self._last_prepare_number)
+        transaction.end_keeping_locks()  # They now belong to `prepared`, and outlast the `async with` block.
 
-        self._preparing.add(gid)
+        self._unsynced_gids.add(gid)
         if then is not None:
             then()
         self._store.write(self._prepared_prefix + gid, encode(prepared))
@@ -107,7 +104,7 @@ class EmbeddedDatabase:
         """Make a transaction's writes durable, then visible."""
         writes = transaction.writes
         locked = transaction.locked
-        transaction.detach()
+        transaction.end_keeping_locks()
         if writes:
             self._write_rows(writes)
             # The store runs this callback even if our task is cancelled during the sync. The keys are sorted so that
@@ -124,7 +121,7 @@ class EmbeddedDatabase:
         await self.points.reach(crash_point.pre)
         # The decision may arrive while the prepare is still being synced. Wait for that sync, or we would find no
         # transaction to end, and it would stay prepared afterwards.
-        if gid in self._preparing:
+        if gid in self._unsynced_gids:
             await self._store.sync()
 
         prepared = self._prepared.pop(gid, None)
@@ -152,7 +149,7 @@ class EmbeddedDatabase:
         return {gid: stored[gid] for gid in oldest_first}
 
     def _mark_prepared(self, gid: str, prepared: PreparedTransaction) -> None:
-        self._preparing.discard(gid)
+        self._unsynced_gids.discard(gid)
         self._prepared[gid] = prepared
 
     def _write_rows(self, writes: Writes) -> None:
@@ -291,11 +288,11 @@ class EmbeddedTransaction(LocalTransaction):
     def _roll_back(self) -> None:
         """Discard the writes and release the locks."""
         locked = sorted(self.locked)
-        self.detach()
+        self.end_keeping_locks()
         self._locks.release(locked)
 
-    def detach(self) -> None:
-        """End the transaction and leave the release of its locks to the caller."""
+    def end_keeping_locks(self) -> None:
+        """Forget the writes and the locked keys. The caller must release those locks."""
         self.writes = {}
         self.locked = set()
         self.is_over = True
@@ -315,6 +312,12 @@ class PreparedTransaction(msgspec.Struct):
     locked: list[str]
     writes: dict[str, msgspec.Raw]
     deletes: list[str]
+
+    @classmethod
+    def from_transaction(cls, transaction: EmbeddedTransaction, number: int) -> Self:
+        writes = {key: msgspec.Raw(value) for key, value in transaction.writes.items() if value is not None}
+        deletes = [key for key, value in transaction.writes.items() if value is None]
+        return cls(number=number, locked=sorted(transaction.locked), writes=writes, deletes=deletes)
 
     def all_writes(self) -> Writes:
         """Return the writes and the deletes together, as the transaction had buffered them."""

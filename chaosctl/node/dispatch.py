@@ -21,18 +21,12 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.node.codec import value_decoder
 from chaosctl.node.handlers import handler_table
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import RUNNER, Error, ErrorCode, Init, InitOk, Message, Request, RpcError
 from chaosctl.node.role import LockTimeout, Role
-from chaosctl.node.wire import (
-    BodyHeader,
-    Header,
-    decode_body_header,
-    decode_header,
-    tag_of,
-    value_decoder,
-)
+from chaosctl.node.wire import CommonFields, RawEnvelope, decode_common_fields, decode_raw_envelope, tag_of
 from chaosctl.node.workers import Handler, WorkerPool
 
 ControlHandlers = Mapping[type[Message], Callable[[Any], None]]
@@ -57,11 +51,11 @@ class Dispatcher:
         role_by_class = {type(role): role for role in roles.values()}
         table = handler_table(tuple(role_by_class))
         self._decode = table.decode
-        self._known_types = table.tags
-        for kind, method in table.handlers.items():
+        self._known_tags = table.tags
+        for message_class, method in table.handlers.items():
             handler = getattr(role_by_class[method.role], method.name)
-            run_handler = self._handle_once if issubclass(kind, Request) else self._handle
-            self._handlers[kind] = partial(run_handler, handler)
+            run_handler = self._handle_unless_duplicate if issubclass(message_class, Request) else self._handle
+            self._handlers[message_class] = partial(run_handler, handler)
 
         self._error_handlers: list[Handler] = []  # For errors that no RPC waits for.
         for role in roles.values():
@@ -97,8 +91,7 @@ class Dispatcher:
         """Answer a duplicate `init` without starting the roles again."""
         self._transmit(self._encoder.encode_reply(init.src, InitOk(), init.msg_id))
 
-    async def _handle_once(self, handler: Handler, request: Request) -> None:
-        """Like `_handle`, but ignore a duplicate of an earlier request."""
+    async def _handle_unless_duplicate(self, handler: Handler, request: Request) -> None:
         if self._duplicates.admit(request):
             await self._handle(handler, request)
 
@@ -121,23 +114,23 @@ class Dispatcher:
     def _receive_undecoded(self, line: bytes, error: msgspec.DecodeError) -> None:
         """Handle a line that fits no handler: a reply to an RPC, an invalid request, or garbage."""
         try:
-            header = decode_header(line)
-            body = decode_body_header(header.body)
+            envelope = decode_raw_envelope(line)
+            body = decode_common_fields(envelope.body)
         except msgspec.DecodeError:
             self._events.count_dropped("a line is not a message")
             return
-        assert header.src != RUNNER, f"the runner sent an invalid message: {error}"
+        assert envelope.src != RUNNER, f"the runner sent an invalid message: {error}"
 
         if body.in_reply_to is not None:
-            if not self._deliver_undecoded_reply(header, body, body.in_reply_to):
+            if not self._deliver_undecoded_reply(envelope, body, body.in_reply_to):
                 self._events.count_dropped("a reply that no request waits for")
-        elif body.type in self._known_types:
-            self._reply_error(header.src, body.msg_id, Error(code=ErrorCode.MALFORMED_REQUEST, text=str(error)))
+        elif body.type in self._known_tags:
+            self._reply_error(envelope.src, body.msg_id, Error(code=ErrorCode.MALFORMED_REQUEST, text=str(error)))
         else:
             text = f'no role here handles "{body.type}"'
-            self._reply_error(header.src, body.msg_id, Error(code=ErrorCode.NOT_SUPPORTED, text=text))
+            self._reply_error(envelope.src, body.msg_id, Error(code=ErrorCode.NOT_SUPPORTED, text=text))
 
-    def _deliver_undecoded_reply(self, header: Header, body: BodyHeader, in_reply_to: int) -> bool:
+    def _deliver_undecoded_reply(self, envelope: RawEnvelope, body: CommonFields, in_reply_to: int) -> bool:
         """Decode a reply as the type that its RPC expects. Returns False if no RPC waits for it."""
         expected_type = self._rpcs.expected_type(in_reply_to)
         if expected_type is None:
@@ -146,11 +139,11 @@ class Dispatcher:
         decode = value_decoder(Error if body.type == "error" else expected_type)
         message: Message
         try:
-            message = decode(bytes(header.body))
+            message = decode(bytes(envelope.body))
         except msgspec.DecodeError as error:
             # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
             message = Error(code=ErrorCode.CRASH, text=f"its answer is not understood: {error}")
-        message.src = header.src
+        message.src = envelope.src
         return self._rpcs.deliver(in_reply_to, message)
 
     def _receive_error(self, error: Error) -> None:

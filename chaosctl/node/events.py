@@ -1,13 +1,15 @@
 """Sends a node's events, sync timings and problems to the runner, the process that conducts the experiment.
 
-Checks trust events such as "accepted" to match the node's disk. If a node synced and crashed before it reported that, a
-correct Paxos would fail. So *durable* events use an outbox. The node stores them in the same sync as the change that
-they describe, sends them afterwards, and deletes them once the line has left the process. After a crash the node sends
-the remaining ones again, and the runner removes duplicates by ID.
+An ordinary event is sent at once. A *durable* event describes a write, such as "accepted", and must arrive only if that
+write survives a crash. Where it waits depends on where the write goes:
 
-If the change goes to a database server or a message broker, the node's own sync says nothing about it. The event is
-then *held*: it waits in a list while the caller performs the change on the server. Once the change has succeeded, the
-caller passes the list to `send_held`, which puts the events into the outbox.
+    the write goes to     the event waits in
+    the node's own disk   the `Outbox`, until the next sync
+    a store on a server   that store's list, which the caller passes to `emit` as `held`
+    a SQL transaction     the `EventBuffer` of the `holding` block around the transaction
+
+In the last two cases, the node's own sync says nothing about the write. So the event is *held* until the server has
+confirmed the write. Whoever holds it then calls `move_to_outbox`.
 """
 
 from collections import Counter
@@ -15,35 +17,33 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from chaosctl.node.host import Host, Settings
+from chaosctl.node.outbox import Outbox, event_key
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import MessageEncoder
-
-EVENT_PREFIX = "/event/"
-"""Prefix of durable events in the store. It cannot clash with a role's keys, which start with the role's name."""
 
 MIN_DROPS_TO_REPORT = 1_000
 """Faults cause a few dropped messages. This many for the same reason are reported as a problem."""
 
 
-HeldEvent = tuple[str, bytes]
-"""The store key and the encoded line of a durable event that is not sent yet."""
+class HeldEvent(NamedTuple):
+    """A durable event that waits for a write on a server."""
+
+    key: str
+    """Its future key in the outbox."""
+    line: bytes
 
 
 class EventBuffer(msgspec.Struct):
-    """Collects the durable events of an operation on a database server, until the server has completed it."""
+    """The durable events of one `holding` block."""
 
-    lines: list[HeldEvent] = msgspec.field(default_factory=list)
-    is_over: bool = False
-    """Set when the `holding` block ends.
-
-    A task that was spawned inside the block inherits the buffer, and may emit events later. Nobody would send those, so
-    they must not go into the buffer.
-    """
+    events: list[HeldEvent] = msgspec.field(default_factory=list)
+    is_closed: bool = False
+    """Set when the block ends. A task that was spawned inside the block still sees the buffer, but nobody reads it."""
 
 
 _current_buffer: ContextVar[EventBuffer | None] = ContextVar("holding", default=None)
@@ -58,75 +58,71 @@ class EventReporter:
 
     def __init__(
         self, settings: Settings, encoder: MessageEncoder, store: NodeStore, transmit: Callable[[bytes], None]
-    ):
+    ) -> None:
         self._is_enabled = settings.events
         self._incarnation = settings.incarnation
         self._encoder = encoder
         self._store = store
         self._transmit = transmit
+        self._outbox = Outbox(store, transmit)
         self._event_count = 0
-        self._sent_keys: list[str] = []  # Keys of events that were sent, but may still be in the output buffer.
-        self._dropped: Counter[str] = Counter()
+        self._drops_by_reason: Counter[str] = Counter()
 
-    def attach(self, host: Host) -> None:
-        """Resend the events that earlier incarnations stored, and hook into the store's syncs."""
-        if not self._is_enabled:
-            return
-        for key in sorted(key for key in self._store.memory if key.startswith(EVENT_PREFIX)):
-            self._send_stored(key, self._store.memory[key])
-        self._store.before_commit = lambda: self._delete_sent(host)
-        self._store.after_commit = self._report_sync
+    def start(self, host: Host) -> None:
+        """Resend the events from before the last crash. From now on, each sync tidies the outbox and is reported."""
+        if self._is_enabled:
+            self._outbox.resend_stored()
+            self._store.before_commit = partial(self._outbox.delete_sent, host)
+            self._store.after_commit = self._report_sync
+
+    # Events
 
     def emit(
         self,
-        node: str,
+        node_id: str,
         role: str,
-        event: str,
+        name: str,
         fields: dict[str, Any],
         *,
         durable: bool,
         held: list[HeldEvent] | None = None,
     ) -> None:
-        """Send an event now, or after the next sync if it is `durable`.
-
-        A role whose keys live on a server passes `held`. A durable event is then only appended to that list, and the
-        caller must store it with the role's keys and pass it to `send_held`.
-        """
+        """Send an event now, or put it where it waits for its write if it is `durable`."""
         if not self._is_enabled:
             return
         self._event_count += 1
-        event_id = f"{node}/{self._incarnation}/{self._event_count}"
-        body = {"type": "event", "event": event, "role": role, "id": event_id, "fields": fields}
+        event_id = f"{node_id}/{self._incarnation}/{self._event_count}"
+        body = {"type": "event", "event": name, "role": role, "id": event_id, "fields": fields}
         line = self._encoder.encode_report(body)
         if not durable:
             self._transmit(line)
             return
 
-        # Padded with zeros, so that the keys sort in the order of the events.
-        key = f"{EVENT_PREFIX}{self._incarnation:06}/{self._event_count:09}"
+        key = event_key(self._incarnation, self._event_count)
         buffer = _current_buffer.get()
         if held is not None:
-            held.append((key, line))
-        elif buffer is not None and not buffer.is_over:
-            buffer.lines.append((key, line))
+            held.append(HeldEvent(key, line))
+        elif buffer is not None and not buffer.is_closed:
+            buffer.events.append(HeldEvent(key, line))
         else:
-            self.send_held([(key, line)])
+            self._outbox.add(key, line)
 
     @contextmanager
     def holding(self, buffer: EventBuffer) -> Iterator[None]:
-        """Collect the block's durable events in `buffer`. Pass its lines to `send_held` later."""
+        """Collect in `buffer` the durable events that the current task emits inside the block."""
         token = _current_buffer.set(buffer)
         try:
             yield
         finally:
-            buffer.is_over = True
+            buffer.is_closed = True
             _current_buffer.reset(token)
 
-    def send_held(self, held: Iterable[HeldEvent]) -> None:
-        """Store durable events with the next sync, and send them when that completes."""
-        for key, line in held:
-            self._store.write(key, line)
-            self._store.when_durable(partial(self._send_stored, key, line))
+    def move_to_outbox(self, events: Iterable[HeldEvent]) -> None:
+        """Let held events go, because their write has succeeded. They are sent after the node's next sync."""
+        for event in events:
+            self._outbox.add(event.key, event.line)
+
+    # Other reports
 
     def report(self, body: dict[str, Any]) -> None:
         """Send a message to the runner, even if events are off."""
@@ -139,20 +135,9 @@ class EventReporter:
 
     def count_dropped(self, reason: str) -> None:
         """Count a dropped message, and report the reason once it has become frequent."""
-        self._dropped[reason] += 1
-        if self._dropped[reason] == MIN_DROPS_TO_REPORT:
+        self._drops_by_reason[reason] += 1
+        if self._drops_by_reason[reason] == MIN_DROPS_TO_REPORT:
             self.report_problem(f"{MIN_DROPS_TO_REPORT} times: {reason}")
 
-    def _send_stored(self, key: str, line: bytes) -> None:
-        self._transmit(line)
-        self._sent_keys.append(key)
-
-    def _delete_sent(self, host: Host) -> None:
-        """Delete the stored copies of sent events, once a crash can no longer lose their lines."""
-        if self._sent_keys and host.is_drained():
-            for key in self._sent_keys:
-                self._store.write(key, None)
-            self._sent_keys.clear()
-
-    def _report_sync(self, writes: int, duration_ns: int, late_ns: int) -> None:
-        self.report({"type": "synced", "writes": writes, "duration_ns": duration_ns, "late_ns": late_ns})
+    def _report_sync(self, write_count: int, duration_ns: int, late_ns: int) -> None:
+        self.report({"type": "synced", "writes": write_count, "duration_ns": duration_ns, "late_ns": late_ns})

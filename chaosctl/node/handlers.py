@@ -59,14 +59,16 @@ def handler_table(roles: tuple[type[Role], ...]) -> HandlerTable:
     """Collect the handlers of these roles. Raises BadInput if one is malformed, or if two handle the same type."""
     handlers: dict[type[Message], HandlerMethod] = {}
     for role in roles:
-        for kind, name in handler_names(role).items():
-            if kind in handlers:
-                role_names = f"{handlers[kind].role.__name__} and {role.__name__}"
-                raise BadInput(f'the roles {role_names} both handle messages of type "{tag_of(kind)}"')
-            handlers[kind] = HandlerMethod(role, name)
+        for message_class, name in handler_names(role).items():
+            if message_class in handlers:
+                role_names = f"{handlers[message_class].role.__name__} and {role.__name__}"
+                raise BadInput(f'the roles {role_names} both handle messages of type "{tag_of(message_class)}"')
+            handlers[message_class] = HandlerMethod(role, name)
 
-    kinds: tuple[type[Message], ...] = (*handlers, *RESERVED_MESSAGES)
-    return HandlerTable(decode=envelope_decoder(kinds), tags=frozenset(map(tag_of, kinds)), handlers=handlers)
+    message_classes: tuple[type[Message], ...] = (*handlers, *RESERVED_MESSAGES)
+    return HandlerTable(
+        decode=envelope_decoder(message_classes), tags=frozenset(map(tag_of, message_classes)), handlers=handlers
+    )
 
 
 def handler_names(role: type[Role]) -> dict[type[Message], str]:
@@ -83,13 +85,13 @@ def _message_class_of(role: type[Role], name: str) -> type[Message]:
         raise BadInput(f"{qualified_name} must be an async method")
 
     parameters = list(inspect.signature(function).parameters)[1:]  # Without `self`.
-    kind: Any = get_type_hints(function).get(parameters[0]) if len(parameters) == 1 else None
-    if not (isinstance(kind, type) and issubclass(kind, Message)):
+    message_class: Any = get_type_hints(function).get(parameters[0]) if len(parameters) == 1 else None
+    if not (isinstance(message_class, type) and issubclass(message_class, Message)):
         raise BadInput(f"{qualified_name} must take one message, annotated with its class")
 
-    tag = tag_of(kind)
+    tag = tag_of(message_class)
     if name != f"on_{tag}":
-        raise BadInput(f'{qualified_name} takes {kind.__name__}, whose type is "{tag}": call it on_{tag}')
+        raise BadInput(f'{qualified_name} takes {message_class.__name__}, whose type is "{tag}": call it on_{tag}')
     if tag in map(tag_of, RESERVED_MESSAGES):
         raise BadInput(f'{qualified_name}: the type "{tag}" belongs to the node itself')
-    return kind
+    return message_class

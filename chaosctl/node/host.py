@@ -141,10 +141,9 @@ class NodeClock:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        # At the run time `_since_ns` the clock showed `_reading` seconds, not counting the offset. Since then it has
-        # advanced at `rate`. Each change of the rate moves this starting point to the present.
-        self._since_ns = 0
-        self._reading = 0.0
+        # The anchor is the last change of the rate. Its local time does not count the offset.
+        self._anchor_run_time_ns = 0
+        self._anchor_local_s = 0.0
         self.rate = 1.0
         self.offset = 0.0
 
@@ -155,17 +154,18 @@ class NodeClock:
         """
         now_ns = self._host.now_ns()
         if drifted is not None:
-            self._since_ns = now_ns
-            self._reading = now_ns / NS_PER_S + drifted
+            self._anchor_run_time_ns = now_ns
+            self._anchor_local_s = now_ns / NS_PER_S + drifted
         elif rate != self.rate:
-            self._reading = self.now() - self.offset  # First, because `now` depends on `_since_ns`.
-            self._since_ns = now_ns
+            self._anchor_local_s = self.now() - self.offset  # First, because `now` reads the anchor.
+            self._anchor_run_time_ns = now_ns
         self.rate = rate
         self.offset = offset
 
     def now(self) -> float:
         """Return the local time in seconds."""
-        return self._reading + (self._host.now_ns() - self._since_ns) * self.rate / NS_PER_S + self.offset
+        elapsed_ns = self._host.now_ns() - self._anchor_run_time_ns
+        return self._anchor_local_s + elapsed_ns * self.rate / NS_PER_S + self.offset
 
     def timeout(self, seconds: float) -> AbstractContextManager[Any]:
         """Return a cancel scope that expires after `seconds` of local time."""

@@ -89,21 +89,15 @@ class Node:
     async def _start(self, init: Init) -> None:
         """Create and start the roles that this node hosts, then answer `init`."""
         node = self._create_incarnation(init)
-        hosted = {name: self._role_classes[name] for name, hosts in node.placement.items() if node.node_id in hosts}
-        calls = {name: RoleCalls(node, name, is_replicated=role.is_replicated) for name, role in hosted.items()}
-        roles = {name: role(calls[name]) for name, role in hosted.items()}
+        classes = {name: self._role_classes[name] for name, nodes in node.placement.items() if node.node_id in nodes}
+        calls = {name: RoleCalls(node, name, is_replicated=classes[name].is_replicated) for name in classes}
+        roles = {name: role_class(calls[name]) for name, role_class in classes.items()}
 
         workers = WorkerPool(self._spawn, node.events.count_dropped)
         self._dispatcher = Dispatcher(node, workers, roles, self._control_handlers(node, workers, roles))
         self._spawn(node.store.commit_forever, partial(self._report_and_crash, node.events))
 
-        for line in self._early_lines:
-            self._dispatcher.receive(line)
-        self._early_lines.clear()
-        if self._dropped_early_count:
-            node.events.report_problem(
-                f"{self._dropped_early_count} messages were dropped: {MAX_EARLY_MESSAGES} waited for init already"
-            )
+        self._dispatch_early_lines(self._dispatcher, node.events)
 
         for role_calls in calls.values():
             await role_calls.open()
@@ -111,6 +105,15 @@ class Node:
             await role.start()
         node.transmit(node.encoder.encode_reply(init.src, InitOk(), init.msg_id))
         workers.open()
+
+    def _dispatch_early_lines(self, dispatcher: Dispatcher, events: EventReporter) -> None:
+        for line in self._early_lines:
+            dispatcher.receive(line)
+        self._early_lines.clear()
+        if self._dropped_early_count:
+            events.report_problem(
+                f"{self._dropped_early_count} messages were dropped: {MAX_EARLY_MESSAGES} waited for init already"
+            )
 
     def _create_incarnation(self, init: Init) -> Incarnation:
         settings = self._settings
@@ -122,7 +125,7 @@ class Node:
         encoder = MessageEncoder(init.node_id, nodes, settings.incarnation)
         store = NodeStore(self._host, settings.disk_sync, settings.lose_tail)
         events = EventReporter(settings, encoder, store, self._transmit)
-        events.attach(self._host)
+        events.start(self._host)
         return Incarnation(
             number=settings.incarnation,
             node_id=init.node_id,
@@ -176,23 +179,25 @@ class Node:
         Other tasks may still run for a moment while trio cancels them. A killed process would send nothing more, so
         they must not either.
         """
-        is_done = False
+        has_succeeded = False
         try:
             await function(*arguments)
-            is_done = True
+            has_succeeded = True
         finally:
-            if not is_done:
-                self._has_ended = True
-                self._dispatcher = None
+            if not has_succeeded:
+                self._stop_input_and_output()
 
     async def _report_and_crash(self, events: EventReporter, why: str) -> None:
         events.report_problem(why)
         await self._crash(why)
 
     async def _crash(self, why: str) -> None:
+        self._stop_input_and_output()
+        await self._host.crash(why)
+
+    def _stop_input_and_output(self) -> None:
         self._has_ended = True
         self._dispatcher = None
-        await self._host.crash(why)
 
 
 def _read_options(pattern: Pattern, options: dict[str, Any]) -> Options:

@@ -39,9 +39,9 @@ class Point(NamedTuple):
 
     @staticmethod
     @lru_cache(maxsize=4096)
-    def of_message(role: str, call: str, kind: type[Message]) -> "Point":
+    def of_message(role: str, call: str, message_class: type[Message]) -> "Point":
         """Return the names of a role's call for one type of message, such as `voter.send.vote`."""
-        return Point.of(role, f"{call}.{tag_of(kind)}")
+        return Point.of(role, f"{call}.{tag_of(message_class)}")
 
 
 class PointTracker:
@@ -60,47 +60,50 @@ class PointTracker:
         self._host = host
         self._report = report
         self._crash = crash
-        self._earlier_counts = dict(host.recall_points())  # Passes before the last restart, by point.
-        self._counts: dict[str, int] = {}  # Passes since then.
-        self._armed: dict[str, list[ArmedPoint]] = {}
+        self._passes_before_restart = dict(host.recall_points())  # By point.
+        self._passes_since_restart: dict[str, int] = {}
+        self._armed_by_name: dict[str, list[ArmedPoint]] = {}
         self._wildcards: list[_Wildcard] = []
-        # Passes of all points together, counted while they or a wildcard are armed. Wildcards are due by this number.
-        self._total_passes = 0
+        self._watched_passes = 0  # Of armed points. While a wildcard is armed, that is every point.
         for point in armed:
             self.arm(point)
 
     def disarm(self) -> None:
-        self._armed.clear()
+        self._armed_by_name.clear()
         self._wildcards.clear()
 
     def arm(self, armed: ArmedPoint) -> None:
         """Arm a point. Its earlier passes count towards `nth`, except for `EVERY_POINT`."""
         if armed.name == EVERY_POINT:
-            due_at = EVERY_PASS if armed.nth == EVERY_PASS else self._total_passes + armed.nth
+            due_at = EVERY_PASS if armed.nth == EVERY_PASS else self._watched_passes + armed.nth
             self._wildcards.append(_Wildcard(due_at, armed))
             return
-        self._earlier_counts[armed.name] = max(armed.seen, self._earlier_counts.get(armed.name, 0))
-        self._armed.setdefault(armed.name, []).append(armed)
-        passes = self._counts.get(armed.name, 0)
+        self._passes_before_restart[armed.name] = max(armed.seen, self._passes_before_restart.get(armed.name, 0))
+        self._armed_by_name.setdefault(armed.name, []).append(armed)
+        passes = self._passes_since_restart.get(armed.name, 0)
         if passes:  # `reach` saves a count only while its point is armed, so the host does not know of these yet.
-            self._host.record_point(armed.name, self._earlier_counts[armed.name] + passes)
+            self._host.record_point(armed.name, self._passes_before_restart[armed.name] + passes)
 
     async def reach(self, name: str) -> None:
         """Count a pass. Yields to other tasks only if a stall or a crash is due."""
-        count = self._counts.get(name, 0) + 1
-        self._counts[name] = count
-        if not self._wildcards and name not in self._armed:
-            return
+        count = self._passes_since_restart.get(name, 0) + 1
+        self._passes_since_restart[name] = count
+        if not self._wildcards and name not in self._armed_by_name:
+            return  # Nobody watches this point.
 
-        nth = self._earlier_counts.get(name, 0) + count
+        nth = self._passes_before_restart.get(name, 0) + count
         # Save the count before acting. If a crash lost it, this pass would be the nth again after every restart.
         self._host.record_point(name, nth)
-        self._total_passes += 1
+        self._watched_passes += 1
 
-        due = [armed for armed in self._armed.get(name, ()) if armed.nth in (nth, EVERY_PASS)]
-        due += [wildcard.armed for wildcard in self._wildcards if wildcard.due_at in (self._total_passes, EVERY_PASS)]
-        for armed in due:
+        for armed in self._due_points(name, nth):
             await self._act(armed, name, nth)
+
+    def _due_points(self, name: str, nth: int) -> list[ArmedPoint]:
+        """Return the armed points that act at this pass: first those with its name, and then the wildcards."""
+        named = [armed for armed in self._armed_by_name.get(name, ()) if armed.nth in (nth, EVERY_PASS)]
+        wildcards = [armed for due_at, armed in self._wildcards if due_at in (self._watched_passes, EVERY_PASS)]
+        return named + wildcards
 
     async def _act(self, armed: ArmedPoint, name: str, nth: int) -> None:
         """Report the pass to the runner, and then crash or stall if the armed point says so."""
@@ -118,5 +121,5 @@ class _Wildcard(NamedTuple):
     """An armed `EVERY_POINT`."""
 
     due_at: int
-    """The total number of passes at which it acts, or EVERY_PASS."""
+    """The value of `_watched_passes` at which it acts, or EVERY_PASS."""
     armed: ArmedPoint

@@ -16,51 +16,56 @@ import errno
 import os
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, Protocol
 
 from trio.lowlevel import ParkingLot
 
+from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.host import Host
 from chaosctl.node.messages import Disk
 from chaosctl.node.points import Point, PointTracker
-from chaosctl.node.wire import encode, value_decoder
 from chaosctl.units import to_ns
 
 DATABASE_PREFIX = "db/"
 """Keys under `<role>/db/` belong to the role's embedded database, and are hidden from its store."""
 
 
-_last_write: ContextVar[_Batch | None] = ContextVar("written", default=None)
-"""The batch that contains the current handler's latest write. Each handler has its own context."""
+_batch_of_last_write: ContextVar[_Batch | None] = ContextVar("written", default=None)
+"""Set by `track_write`. Each handler runs in its own context, so this is the last write of the current handler."""
+
+
+class CommitObserver(Protocol):
+    """Is told of each commit. `late_ns` is how much longer it took than configured."""
+
+    def __call__(self, write_count: int, duration_ns: int, late_ns: int) -> None: ...
 
 
 class NodeStore:
     """The keys of all roles of a node. `commit_forever` must run in the background.
 
-    `disk_sync` is the configured duration of a sync in seconds, and `lost` the number of syncs to undo before loading.
+    It starts with what the disk has, without the last `lost_syncs` commits. A sync is configured to take `sync_s`.
     """
 
-    def __init__(self, host: Host, disk_sync: float, lost: int) -> None:
+    def __init__(self, host: Host, sync_s: float, lost_syncs: int) -> None:
         self._host = host
-        self.memory = host.disk.load(lost)
-        self._dirty: dict[str, bytes | None] = {}  # Writes that no commit has taken yet. None deletes the key.
-        self._next_batch = _Batch()  # The next commit, which will contain `_dirty`.
-        self._in_flight: _Batch | None = None  # The commit that the disk is working on.
+        self.memory = host.disk.load(lost_syncs)
+        self._next_writes: dict[str, bytes | None] = {}  # None deletes the key.
+        self._next_batch = _Batch()
+        self._committing_batch: _Batch | None = None  # None while the disk is idle.
         self._is_commit_requested = False
         self._idle_committer = ParkingLot()  # `commit_forever` sleeps here between commits.
 
-        self._sync_s = disk_sync
+        self._sync_s = sync_s
         self._fault_delay_s = 0.0
         self._fault_errno: int | None = None
 
         self.before_commit: Callable[[], None] = lambda: None
         """Runs just before each commit, which then includes what this callback writes."""
-        self.after_commit: Callable[[int, int, int], None] = lambda _writes, _duration_ns, _late_ns: None
-        """Receives the number of writes, the duration of the commit, and how much longer it took than configured."""
+        self.after_commit: CommitObserver | None = None
 
     def write(self, key: str, value: bytes | None) -> None:
         """Set a key in memory, or delete it with None; the next sync makes it durable."""
-        self._dirty[key] = value
+        self._next_writes[key] = value
         if value is None:
             self.memory.pop(key, None)
         else:
@@ -68,16 +73,16 @@ class NodeStore:
 
     def track_write(self) -> None:
         """Attribute the latest write to the current handler, for `has_unsynced_write`."""
-        _last_write.set(self._next_batch)
+        _batch_of_last_write.set(self._next_batch)
 
     def has_unsynced_write(self) -> bool:
         """Return whether a crash now could lose a write of the current handler. The node asks this at each reply."""
-        batch = _last_write.get()
-        return batch is not None and (batch is self._next_batch or batch is self._in_flight)
+        batch = _batch_of_last_write.get()
+        return batch is not None and (batch is self._next_batch or batch is self._committing_batch)
 
     def when_durable(self, callback: Callable[[], None]) -> None:
         """Call `callback` once all writes so far are durable, before the waiting `sync` calls return."""
-        batch = self._next_batch if self._dirty else self._in_flight
+        batch = self._next_batch if self._next_writes else self._committing_batch
         if batch is None:
             callback()
         else:
@@ -85,12 +90,12 @@ class NodeStore:
 
     async def sync(self) -> None:
         """Wait until all writes so far are durable."""
-        if self._dirty:
+        if self._next_writes:
             self._is_commit_requested = True  # If the committer is busy, it sees this after its current commit.
             self._idle_committer.unpark()
             await self._next_batch.waiters.park()
-        elif self._in_flight is not None:
-            await self._in_flight.waiters.park()
+        elif self._committing_batch is not None:
+            await self._committing_batch.waiters.park()
 
     def set_fault(self, disk: Disk) -> None:
         """Start or end a disk fault."""
@@ -104,8 +109,8 @@ class NodeStore:
         if disk.full is not None:
             self._fault_errno = errno.ENOSPC if disk.full else None
 
-    async def commit_forever(self, fail: Callable[[str], Awaitable[None]]) -> None:
-        """Commit on request. After an error the state of the disk is unknown, so `fail` must end the node."""
+    async def commit_forever(self, crash: Callable[[str], Awaitable[None]]) -> None:
+        """Commit on request. After an error the state of the disk is unknown, so the node must `crash`."""
         while True:
             if not self._is_commit_requested:
                 await self._idle_committer.park()
@@ -113,13 +118,13 @@ class NodeStore:
 
             self.before_commit()
             batch, self._next_batch = self._next_batch, _Batch()
-            writes, self._dirty = self._dirty, {}
-            self._in_flight = batch
+            writes, self._next_writes = self._next_writes, {}
+            self._committing_batch = batch
             try:
                 await self._commit(writes)
             except OSError as failure:
-                await fail(f"sync failed: {failure}")
-            self._in_flight = None
+                await crash(f"sync failed: {failure}")
+            self._committing_batch = None
 
             for callback in batch.callbacks:
                 callback()
@@ -132,7 +137,8 @@ class NodeStore:
         expected_s = self._sync_s + self._fault_delay_s
         await self._host.disk.commit(writes, expected_s)
         duration_ns = self._host.now_ns() - start_ns
-        self.after_commit(len(writes), duration_ns, duration_ns - to_ns(expected_s))
+        if self.after_commit is not None:
+            self.after_commit(len(writes), duration_ns, late_ns=duration_ns - to_ns(expected_s))
 
 
 class RoleStore:

@@ -4,8 +4,8 @@ A trigger starts a fault when a node sends a message, emits an event, or reaches
 `store.sync("vote")`. A trigger such as `when = { message = "prepear" }` would never fire, and should be an error before
 the run starts. But patterns share message classes and do not list the ones they use. So this module works in two steps:
 
-- `_reachable` starts at the role classes and follows the global names in their code. The classes of messages and events
-  are among the objects that it reaches.
+- `_reachable_objects` starts at the role classes and follows the global names in their code. The classes of messages
+  and events are among the objects that it reaches.
 - Points, and events without a class, are only strings in calls. `_reachable_calls` parses the source of the reached
   classes and functions to find those. It sees only literals, and misses names that the code computes.
 """
@@ -17,12 +17,15 @@ from collections.abc import Iterator
 from functools import lru_cache
 from importlib.machinery import SourceFileLoader
 from types import CodeType, FunctionType, ModuleType
+from typing import TypeVar
 
 from chaosctl.error_messages import user_files
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, Message
 from chaosctl.node.role import Role
 from chaosctl.node.wire import tag_of
+
+T = TypeVar("T")
 
 DEFAULT_POINT_NAMES = {
     "sync": "sync",
@@ -38,15 +41,15 @@ DEFAULT_POINT_NAMES = {
 @lru_cache(maxsize=256)
 def message_types(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
     """Return the sorted types of the messages that these roles refer to, and "error"."""
-    kinds = {item for item in _reachable(roles) if isinstance(item, type) and issubclass(item, Message)}
-    return tuple(sorted(tag_of(kind) for kind in kinds | {Error}))
+    message_classes = _reachable_subclasses(roles, Message) | {Error}
+    return tuple(sorted(map(tag_of, message_classes)))
 
 
 @lru_cache(maxsize=256)
 def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
     """Return the sorted names of the events that these roles refer to by class, or emit by name."""
-    kinds = {item for item in _reachable(roles) if isinstance(item, type) and issubclass(item, Event)}
-    events = {tag_of(kind) for kind in kinds - {Event}}
+    event_classes = _reachable_subclasses(roles, Event) - {Event}
+    events = set(map(tag_of, event_classes))
     for call in _reachable_calls(roles):
         match call:
             case ast.Call(func=ast.Attribute(attr="emit"), args=[event, *_]):  # self.emit("voted")
@@ -75,7 +78,7 @@ def disk_points(*roles: type[Role]) -> tuple[str, ...]:
 
 def _reachable_calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
     """Yield all calls in the source of these roles and of what they use."""
-    for item in _reachable(roles):
+    for item in _reachable_objects(roles):
         if isinstance(item, type | FunctionType):
             yield from _calls_by_definition(sys.modules[item.__module__]).get(item.__qualname__, ())
 
@@ -105,7 +108,11 @@ def _string_literals(value: ast.expr) -> Iterator[str]:
 # Following references from the roles.
 
 
-def _reachable(roles: tuple[type[Role], ...]) -> list[object]:
+def _reachable_subclasses(roles: tuple[type[Role], ...], base: type[T]) -> set[type[T]]:
+    return {item for item in _reachable_objects(roles) if isinstance(item, type) and issubclass(item, base)}
+
+
+def _reachable_objects(roles: tuple[type[Role], ...]) -> list[object]:
     """Return the roles and all that they refer to, transitively, except libraries and `chaosctl.node`."""
     packages = {role.__module__.partition(".")[0] for role in roles} | {"chaosctl"}
     seen: dict[int, object] = {}  # By `id`, because some of the objects cannot be hashed.

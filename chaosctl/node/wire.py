@@ -1,13 +1,10 @@
-"""Encodes and decodes messages in Maelstrom's JSON envelope.
+"""Encodes and decodes the lines that nodes exchange: JSON in Maelstrom's envelope.
 
-A simulation spends much of its time here, so this module avoids copying or parsing a message twice. `MessageEncoder`
-encodes only the body, and joins it with pieces of ready-made bytes:
+    {"src":"n1","dest":"n2","body":{"type":"prepare","msg_id":7,"ballot":3}}
 
-    {"src":"n1","dest":"n2","body":   {"type":"prepare"   ,"msg_id":7   ,"ballot":3}   }
-    prefix, cached for each dest      start of the body   the IDs       its rest
-
-`envelope_decoder` decodes the envelope and the typed body in one pass. Only the lines that it rejects are decoded
-again, with `decode_header`. The module also has the JSON functions for stored values: `encode` and `value_decoder`.
+A simulation spends much of its time here, so this module avoids copying or parsing a message twice. To send the line
+above, `MessageEncoder` encodes only `Prepare(ballot=3)`, and joins it with ready-made bytes. To receive it, the
+function from `envelope_decoder` decodes the envelope and the typed body in one pass.
 """
 
 from collections.abc import Callable
@@ -17,21 +14,28 @@ from typing import Any, Protocol, Union
 import msgspec
 
 from chaosctl.events import Event
+from chaosctl.node.codec import encode
 from chaosctl.node.messages import RUNNER, Message, Request
 
 IDS_PER_INCARNATION = 1_000_000_000
 """After each restart a node uses a new range of msg_ids, so a late reply cannot match a request made after it."""
 
-encode = msgspec.json.Encoder(order="deterministic").encode
-"""Encodes JSON with sorted sets and dicts, so that equal values give equal bytes in every process."""
+
+@lru_cache(maxsize=1024)
+def tag_of(struct_class: type[Message] | type[Event]) -> str:
+    """Return the name of a class of messages or events on the wire, such as "prepare"."""
+    return str(struct_class.__struct_config__.tag)
+
+
+# Encoding.
 
 
 class MessageEncoder:
     """Encodes the outgoing lines of a node until its next crash. `incarnation` counts its restarts so far."""
 
     def __init__(self, node_id: str, nodes: tuple[str, ...], incarnation: int) -> None:
-        self._line_start = b'{"src":' + encode(node_id) + b',"dest":'
-        self._prefixes = {node: self._prefix(node) for node in (*nodes, RUNNER)}
+        self._encoded_node_id = encode(node_id)
+        self._envelope_start_by_dest = {dest: self._envelope_start(dest) for dest in (*nodes, RUNNER)}
         self._last_id = incarnation * IDS_PER_INCARNATION
 
     def next_id(self) -> int:
@@ -45,26 +49,28 @@ class MessageEncoder:
 
     def encode_reply(self, dest: str, body: Message, in_reply_to: int | None) -> bytes:
         """Encode a reply. It has no msg_id, so it cannot cause an error reply in turn."""
-        ids = b"" if in_reply_to is None else b',"in_reply_to":%d' % in_reply_to
-        return self._encode_line(dest, body, ids)
+        id_field = b"" if in_reply_to is None else b',"in_reply_to":%d' % in_reply_to
+        return self._encode_line(dest, body, id_field)
 
     def encode_report(self, body: dict[str, Any]) -> bytes:
         """Encode a report to the runner, such as an event."""
-        return self._prefixes[RUNNER] + encode(body) + b"}"
+        return self._envelope_start_by_dest[RUNNER] + encode(body) + b"}"
 
-    def _encode_line(self, dest: str, body: Message, ids: bytes) -> bytes:
-        """Encode a message, and insert the encoded `ids` after its `type`."""
-        if body.src or body.msg_id is not None or body.in_reply_to is not None:
-            body = _copy_for_forwarding(body)  # Only a message that the node has received has these fields.
+    def _encode_line(self, dest: str, body: Message, id_field: bytes) -> bytes:
+        was_received = body.src or body.msg_id is not None or body.in_reply_to is not None
+        if was_received:
+            body = _copy_for_forwarding(body)
 
-        encoded = encode(body)
-        after_type = _type_field_length(type(body))
-        prefix = self._prefixes.get(dest) or self._prefix(dest)
-        return b"".join((prefix, encoded[:after_type], ids, encoded[after_type:], b"}"))
+        # Clients are not in the cache.
+        envelope_start = self._envelope_start_by_dest.get(dest) or self._envelope_start(dest)
+        encoded_body = encode(body)
+        type_end = _end_of_type_field(type(body))
+        type_field = encoded_body[:type_end]  # {"type":"prepare"
+        other_fields = encoded_body[type_end:]  # ,"ballot":3}
+        return b"".join((envelope_start, type_field, id_field, other_fields, b"}"))
 
-    def _prefix(self, dest: str) -> bytes:
-        """Return a line up to its body: `{"src":"n1","dest":"n2","body":`."""
-        return self._line_start + encode(dest) + b',"body":'
+    def _envelope_start(self, dest: str) -> bytes:
+        return b'{"src":%b,"dest":%b,"body":' % (self._encoded_node_id, encode(dest))
 
 
 def _copy_for_forwarding(body: Message) -> Message:
@@ -77,6 +83,15 @@ def _copy_for_forwarding(body: Message) -> Message:
     return msgspec.structs.replace(body, src="", msg_id=None, in_reply_to=None)
 
 
+@lru_cache(maxsize=1024)
+def _end_of_type_field(message_class: type[Message]) -> int:
+    """Return how many bytes of an encoded body are its `{"type":"..."`. msgspec writes that field first."""
+    return len(encode({"type": tag_of(message_class)})) - len(b"}")
+
+
+# Decoding a line whose type is one of those that the node expects.
+
+
 class Envelope(Protocol):
     """A decoded line, without the fields that a node does not need."""
 
@@ -84,46 +99,31 @@ class Envelope(Protocol):
     body: Message
 
 
-class Header(msgspec.Struct):
-    """An envelope whose body is not decoded yet."""
+def envelope_decoder(message_classes: tuple[type[Message], ...]) -> Callable[[bytes], Envelope]:
+    """Return a function that decodes a line with one of these bodies. For any other, it raises msgspec.DecodeError."""
+    body_type: Any = Union[message_classes]  # noqa: UP007 - a tuple of types
+    envelope_class = msgspec.defstruct("AnyEnvelope", [("src", str), ("body", body_type)])
+    decoder: msgspec.json.Decoder[Any] = msgspec.json.Decoder(envelope_class)
+    return decoder.decode
+
+
+# Decoding any other line, far enough to see who sent it and what it answers.
+
+
+class RawEnvelope(msgspec.Struct):
+    """An envelope whose body is still JSON."""
 
     src: str
     body: msgspec.Raw
 
 
-class BodyHeader(msgspec.Struct):
-    """The fields that all message types have."""
+class CommonFields(msgspec.Struct):
+    """The fields that the bodies of all messages have."""
 
     type: str
     msg_id: int | None = None
     in_reply_to: int | None = None
 
 
-decode_header = msgspec.json.Decoder(Header).decode
-decode_body_header = msgspec.json.Decoder(BodyHeader).decode
-
-
-def envelope_decoder(kinds: tuple[type[Message], ...]) -> Callable[[bytes], Envelope]:
-    """Return the function that decodes a line whose body is one of these types; it raises msgspec.DecodeError."""
-    envelope = msgspec.defstruct("AnyEnvelope", [("src", str), ("body", Union[kinds])])  # noqa: UP007 - a tuple of types
-    decoder: msgspec.json.Decoder[Any] = msgspec.json.Decoder(envelope)
-    return decoder.decode
-
-
-@lru_cache(maxsize=512)
-def value_decoder(kind: Any) -> Callable[[bytes], Any]:
-    """Return a function that decodes JSON as `kind`. Cached, because creating a decoder is slow."""
-    decoder: msgspec.json.Decoder[Any] = msgspec.json.Decoder(kind)
-    return decoder.decode
-
-
-@lru_cache(maxsize=1024)
-def tag_of(kind: type[Message] | type[Event]) -> str:
-    """Return the name of a class of messages or events on the wire."""
-    return str(kind.__struct_config__.tag)
-
-
-@lru_cache(maxsize=1024)
-def _type_field_length(kind: type[Message]) -> int:
-    """Return how many bytes of an encoded body are its `{"type":"..."`: msgspec writes the tag first."""
-    return len(encode({"type": tag_of(kind)})) - len(b"}")
+decode_raw_envelope = msgspec.json.Decoder(RawEnvelope).decode
+decode_common_fields = msgspec.json.Decoder(CommonFields).decode

@@ -48,8 +48,7 @@ class NextStep(NamedTuple):
 
 def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = False) -> str:
     """Return the text for a terminal. With `quiet`, return only the headline."""
-    verdict = "fail" if comparison.worse else "pass"
-    headline = f"{symbols.verdicts[verdict]} {verdict.upper()}  {title(comparison)}"
+    headline = verdict_line(comparison, symbols)
     if quiet:
         return headline
 
@@ -59,7 +58,12 @@ def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = Fa
 
     reason = f"  {regression_summary(comparison)}"
     steps = [f"  {step.purpose}: {step.command}" for step in next_steps(comparison)]
-    return "\n".join([headline, reason, "", *table(comparison), *caveats, "", *steps])
+    return "\n".join([headline, reason, "", *table_lines(comparison), *caveats, "", *steps])
+
+
+def verdict_line(comparison: BaselineComparison, symbols: Symbols) -> str:
+    verdict = "fail" if comparison.worse else "pass"
+    return f"{symbols.verdicts[verdict]} {verdict.upper()}  {title(comparison)}"
 
 
 def title(comparison: BaselineComparison) -> str:
@@ -67,30 +71,29 @@ def title(comparison: BaselineComparison) -> str:
     return f"{printable(comparison.experiment)} is {'worse' if comparison.worse else 'not worse'} than its baseline"
 
 
-def regression_summary(comparison: BaselineComparison, *, briefly: bool = False) -> str:
+def regression_summary(comparison: BaselineComparison, *, without_table: bool = False) -> str:
     """Describe the most important regression, and count the metrics that got worse.
 
-    The count is a total, which matches the table that follows. With `briefly`, for a place without that table, it
-    counts only the other metrics.
+    The count is a total, which matches the table that follows. With `without_table`, it counts only the other metrics.
     """
     main_regression = _main_regression(comparison)
     metrics = _metric_regressions(comparison)
     other_count = sum(change is not main_regression for change in metrics)
 
     text = _regression_sentence(main_regression)
-    if briefly and other_count:
+    if without_table and other_count:
         text += f" {other_count} other {plural(other_count, 'metric')} got worse."
     elif len(metrics) > 1:
         text += f" In total, {len(metrics)} metrics got worse."
     return text
 
 
-def table(comparison: BaselineComparison) -> list[str]:
+def table_lines(comparison: BaselineComparison) -> list[str]:
     """Return the regressed metrics as indented lines below their headings."""
-    return [f"  {line}" for line in align_table([COLUMNS, *rows(comparison)])]
+    return [f"  {line}" for line in align_table([COLUMNS, *table_rows(comparison)])]
 
 
-def rows(comparison: BaselineComparison) -> list[Row]:
+def table_rows(comparison: BaselineComparison) -> list[Row]:
     """Return one row per regressed metric, the worst first."""
     return [
         Row(

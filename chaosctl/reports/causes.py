@@ -26,7 +26,7 @@ from chaosctl.history.findings import VerdictDocument
 from chaosctl.history.folder import read_log_tail, safe_join
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.formatting import format_rounded
-from chaosctl.reports.narrative import overall_value
+from chaosctl.reports.metric_values import overall_value
 from chaosctl.units import NS_PER_S
 
 ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)

@@ -50,11 +50,12 @@ class Cell:
 
 @dataclass(frozen=True)
 class Row:
-    """A table row. One without cells is a section heading, and the rows of that section have it as their `title`."""
+    """A table row. One without cells is the heading of a section."""
 
     label: str
     cells: tuple[Cell, ...] = ()
-    title: str = ""
+    section: str | None = None
+    """The label of the heading that this row is below."""
 
 
 def table_lines(
@@ -120,7 +121,7 @@ class _Layout:
 
 
 def _indented_label(row: Row) -> str:
-    return " " * GAP + row.label if row.title else row.label
+    return " " * GAP + row.label if row.section else row.label
 
 
 def _part_widths(rows: Sequence[Row], column: int) -> list[int]:

@@ -53,10 +53,10 @@ INTERNAL_METRICS = (
 )
 """Metrics that need a view into the system. The short table has them only if the variants differ in them."""
 
-SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
+METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 """Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
 
-HEADLINES = {
+VERDICT_AND_LABEL = {
     ExitCode.PASSED: ("pass", "AS EXPECTED"),
     ExitCode.UNKNOWN: ("unknown", "UNKNOWN"),
     ExitCode.RUN_ERROR: ("fail", "RUN ERROR"),
@@ -65,11 +65,11 @@ HEADLINES = {
 }
 """For each exit code, the verdict whose sign the headline shows, and its words."""
 
-MAX_NAMES = 3
+MAX_NAMED_EXPERIMENTS = 3
 """Experiments that the first line names; the columns name them all."""
 
-MAX_PERCENT = 1000
-"""Larger changes are shown as a factor."""
+MIN_CHANGE_AS_FACTOR = 10
+"""A rise by this multiple of the first column's value, which is 1000 %, or by more is shown as a factor."""
 
 # `--metric` shows the slices for these sides of a partition and these outcomes. Only `--json` has those by operation.
 SIDES = {"majority", "minority"}
@@ -107,13 +107,13 @@ def render(
 
 def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *, details: bool = False) -> str:
     """Return the comparison as one Markdown table. The arguments are those of `render`."""
-    heads = [escape(printable(label_text(column["label"]))) for column in document["columns"]]
+    headings = [escape(printable(label_text(column["label"]))) for column in document["columns"]]
     table = list(detailed_rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
     lines = [f"**{escape(str(headline(document, UNICODE)))}**", ""]
-    lines += [f"| | {' | '.join(heads)} |", "|---|" + "---:|" * len(heads)]
+    lines += [f"| | {' | '.join(headings)} |", "|---|" + "---:|" * len(headings)]
     for row in table:
         if row.cells:
-            label = f"{row.title}, {row.label}" if row.title else row.label
+            label = f"{row.section}, {row.label}" if row.section else row.label
             cells = " | ".join(escape(cell.text) for cell in row.cells)
             lines.append(f"| {escape(label)} | {cells} |")
     legend = LEGEND if details else short_legend(document, table)
@@ -125,10 +125,10 @@ def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *,
 
 def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     """Return one line with the overall result and the subject of the comparison."""
-    verdict, label = HEADLINES[ExitCode(document["exit_code"])]
+    verdict, label = VERDICT_AND_LABEL[ExitCode(document["exit_code"])]
     names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
     column_count = len(document["columns"])
-    if len(names) > MAX_NAMES:
+    if len(names) > MAX_NAMED_EXPERIMENTS:
         experiments = f"{len(names)} experiments"
     elif len(names) == 1 and column_count > 1:
         experiments = f"{column_count} variants of {names[0]}"
@@ -196,11 +196,11 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
     """Yield a metric's total in its main phase. Availability also has each side of a partition."""
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
     has_faults = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
-    phase = "faults" if has_faults and metric in SHOWN_DURING_FAULTS else "all"
-    # The total has an empty "slice", so it passes the test below even if no side is allowed.
-    allowed_sides = SIDES if metric == "availability" else set()
+    phase = "faults" if has_faults and metric in METRICS_SHOWN_DURING_FAULTS else "all"
     for metric_slice in candidates:
-        if metric_slice["phase"] == phase and set(metric_slice["slice"]) <= allowed_sides:
+        is_total = not metric_slice["slice"]
+        is_availability_of_side = metric == "availability" and set(metric_slice["slice"]) <= SIDES
+        if metric_slice["phase"] == phase and (is_total or is_availability_of_side):
             yield metric_slice
 
 
@@ -296,7 +296,7 @@ def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
 
 def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
     """Show the expected verdict, and a sign for whether the column met it."""
-    verdict, _label = HEADLINES[ExitCode(column["exit_code"])]
+    verdict, _label = VERDICT_AND_LABEL[ExitCode(column["exit_code"])]
     return Cell(f"{column['expected']} {symbols.verdicts[verdict]}")
 
 
@@ -309,7 +309,7 @@ def _metric_rows(metric_slices: Sequence[ComparedMetric], metric: str, seeds: in
         cells = tuple(detailed_cell(value, metric_slice["unit"], seeds) for value in metric_slice["values"])
         if is_section:
             label = ", ".join([PHASE_LABELS.get(metric_slice["phase"], metric_slice["phase"]), *metric_slice["slice"]])
-            yield Row(printable(label), cells, title=metric)
+            yield Row(printable(label), cells, section=metric)
         else:
             yield Row(printable(metric), cells)
 
@@ -344,8 +344,8 @@ def _format_interval(value: ColumnValue, unit: str) -> str:
     """Format the confidence interval of a difference in the metric's unit, or in percentage points for a share.
 
     The difference itself is shown in percent of the first column's median, but its interval is not. That median is
-    uncertain too. If it is 10 ms and the interval reaches -12 ms, the latency would seem to fall by an impossible 120
-    %.
+    uncertain too. If it is 10 ms and the interval reaches -12 ms, the latency would seem to fall by an impossible
+    120 %.
     """
     if value["interval"] is None or not value["difference"]:
         return ""
@@ -370,7 +370,7 @@ def _format_difference(value: ColumnValue, unit: str) -> str:
     first_median = value["median"] - difference
     if first_median == 0:
         return f"+{_format_value(difference, unit)}"
-    if difference / first_median >= MAX_PERCENT / 100:
+    if difference / first_median >= MIN_CHANGE_AS_FACTOR:
         return f"x{value['median'] / first_median:,.0f}"
     return f"{_format_signed(100 * difference / first_median)}%"
 

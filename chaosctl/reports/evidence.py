@@ -21,7 +21,7 @@ from operator import attrgetter
 import msgspec
 
 from chaosctl.checkers import CHECKS, load_check
-from chaosctl.checkers.linearizability.diagnosis import MAX_EXPECTED_ANSWERS
+from chaosctl.checkers.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import CheckResult, Evidence
@@ -29,7 +29,7 @@ from chaosctl.history.phases import Phases, end_of_run_ns
 from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
-from chaosctl.reports.fault_text import affected_nodes, fault_line
+from chaosctl.reports.fault_text import affected_nodes, list_active_faults
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.lost_messages import LostMessage, find_lost_update, lost_messages
 from chaosctl.reports.story import run_argument
@@ -104,16 +104,16 @@ def explain_checks(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     names = [*failed, *undecided]
     if not names:
         return []
-    index = _RowIndex(run, symbols, [finding for name in names for finding in checks[name].evidence])
-    return [_explain(run, name, checks[name], index) for name in names]
+    lookup = _RowLookup(run, symbols, [finding for name in names for finding in checks[name].evidence])
+    return [_explain(run, name, checks[name], lookup) for name in names]
 
 
-def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") -> Explanation:
+def _explain(run: StoredRun, name: str, check: CheckResult, lookup: "_RowLookup") -> Explanation:
     findings = check.evidence
     if _all_have_times(findings):
         findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
     has_failed = check.valid == "fail"
-    lost = index.lost_update(findings) if has_failed else None
+    lost = lookup.lost_update(findings) if has_failed else None
     decisive_ns = _decisive_ns(run, findings)
     transcript_end_ns = max(decisive_ns, lost.sent.time) if lost else decisive_ns
 
@@ -121,19 +121,19 @@ def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") 
     # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
     flow = failed_request(run) if name == "effects" else None
     if flow is not None:
-        fault = fault_line(flow.faults, run.recording.info.nodes, end_of_run_ns(run.recording))
+        fault = list_active_faults(flow.faults, run.recording.info.nodes, end_of_run_ns(run.recording))
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
     else:
-        fault = _active_faults(run, findings, decisive_ns, lost.occurrence if lost else None)
-        command = _next_command(run, check, index, transcript_end_ns) if has_failed else ""
+        fault = _blamed_faults_text(run, findings, decisive_ns, lost.occurrence if lost else None)
+        command = _next_command(run, check, lookup, transcript_end_ns) if has_failed else ""
 
     return Explanation(
         name=printable(name),
         valid=check.valid,
         why=printable(check.why),
         expected=_expectation_text(name, check) if has_failed else "",
-        findings=[index.format_finding(finding) for finding in _abridge(findings)],
-        lost_message=index.describe_loss(lost.sent, lost.occurrence) if lost else "",
+        findings=[lookup.format_finding(finding) for finding in _abridge(findings)],
+        lost_message=lookup.describe_loss(lost) if lost else "",
         fault=fault,
         next_command=command,
         decisive_ns=decisive_ns,
@@ -157,8 +157,8 @@ def _expectation_text(name: str, check: CheckResult) -> str:
     # Only a history that is not linearizable has a contradiction: an operation whose answer fits no valid order.
     if check.contradiction and check.contradiction.instead:
         answers = check.contradiction.instead
-        text = " or ".join(answers[:MAX_EXPECTED_ANSWERS])
-        if len(answers) > MAX_EXPECTED_ANSWERS:
+        text = " or ".join(answers[:MAX_SHOWN_VALID_ANSWERS])
+        if len(answers) > MAX_SHOWN_VALID_ANSWERS:
             text += " or ..."
         return printable(text)
 
@@ -176,7 +176,7 @@ def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
     return max(before_final_reads or times_ns, default=0)
 
 
-def _active_faults(run: StoredRun, findings: Sequence[Evidence], decisive_ns: int, dropped_by: int | None) -> str:
+def _blamed_faults_text(run: StoredRun, findings: Sequence[Evidence], decisive_ns: int, dropped_by: int | None) -> str:
     """Describe the faults that the findings name, else those active at `decisive_ns`, else the last one before it.
 
     `dropped_by` is the fault occurrence that dropped a relevant message. It counts as named.
@@ -189,17 +189,19 @@ def _active_faults(run: StoredRun, findings: Sequence[Evidence], decisive_ns: in
         named_occurrences.add(dropped_by)
     if named_occurrences:
         faults = [fault for fault in phases.faults if fault.row.occurrence in named_occurrences]
-        return fault_line(faults, nodes, phases.end_ns) if faults else ""
+        return list_active_faults(faults, nodes, phases.end_ns) if faults else ""
 
     if not phases.faults or not decisive_ns:
         return ""
     started = [fault for fault in phases.faults if fault.start_ns <= decisive_ns]
     active = [fault for fault in started if fault.end_ns >= decisive_ns]
-    ended_last = sorted(started, key=attrgetter("end_ns"))[-1:]
-    return fault_line(active or ended_last, nodes, phases.end_ns)
+    if active:
+        return list_active_faults(active, nodes, phases.end_ns)
+    by_end = sorted(started, key=attrgetter("end_ns"))
+    return list_active_faults(by_end[-1:], nodes, phases.end_ns)
 
 
-def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", end_ns: int) -> str:
+def _next_command(run: StoredRun, check: CheckResult, lookup: "_RowLookup", end_ns: int) -> str:
     """Return the command that shows the transcript, the log of the run, from the decisive operation to `end_ns`.
 
     For a stale read, the transcript starts at the write that it missed. If no finding has a time, `end_ns` is 0. There
@@ -210,7 +212,7 @@ def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", end_ns
     earlier_findings = [finding for finding in check.evidence if (finding.time_ns or 0) <= end_ns]
     decisive_operations = max(earlier_findings, key=lambda finding: finding.time_ns or 0).operations
     missed = check.contradiction.missed if check.contradiction else None
-    begin_ns = index.first_invocation_ns(decisive_operations if missed is None else [missed], default=end_ns)
+    begin_ns = lookup.first_invocation_ns(decisive_operations if missed is None else [missed], default=end_ns)
     return _transcript_command(run, begin_ns, end_ns)
 
 
@@ -222,17 +224,17 @@ def _transcript_command(run: StoredRun, begin_ns: int, end_ns: int) -> str:
     return f"chaosctl report --transcript --from {from_ms}ms --to {to_ms}ms {run_argument(run)}"
 
 
-class _RowIndex:
+class _RowLookup:
     """Looks up a run's rows by ID. The logs are large, so only events and messages that the findings name are kept."""
 
     def __init__(self, run: StoredRun, symbols: Symbols, findings: list[Evidence]) -> None:
         self._run = run
         self._symbols = symbols
 
-        self._call_by_index: dict[int, Call] = {}
+        self._call_by_row: dict[int, Call] = {}
         for call in calls_of(run.recording):
-            self._call_by_index[call.invoked.index] = call
-            self._call_by_index[call.last.index] = call
+            self._call_by_row[call.invoked.index] = call
+            self._call_by_row[call.last.index] = call
 
         self._faults: dict[int, list[FaultRow]] = {}
         for fault in run.recording.faults:
@@ -247,9 +249,9 @@ class _RowIndex:
         """Return when the first of these operations was invoked, or `default` if there is none."""
         return min((call.invoked.time for call in self._calls(operations)), default=default)
 
-    def _calls(self, indexes: Iterable[int]) -> list[Call]:
+    def _calls(self, row_numbers: Iterable[int]) -> list[Call]:
         """Return the call of each row in the history. A damaged run may lack some."""
-        return [self._call_by_index[index] for index in indexes if index in self._call_by_index]
+        return [self._call_by_row[number] for number in row_numbers if number in self._call_by_row]
 
     @cached_property
     def _lost_messages(self) -> list[LostMessage]:
@@ -257,15 +259,17 @@ class _RowIndex:
 
     def lost_update(self, findings: Sequence[Evidence]) -> LostMessage | None:
         """Return a dropped message that carried one of the updates in these findings."""
-        calls = self._calls(index for finding in findings for index in finding.operations)
+        calls = self._calls(number for finding in findings for number in finding.operations)
         updates = [call.invoked for call in calls if call.outcome == "ok" and _is_update(call.invoked)]
         if not updates:
             return None
         # We take the last operation of the evidence as the one that noticed that an update was missing.
         return find_lost_update(self._lost_messages, updates, observer=calls[-1].last)
 
-    def describe_loss(self, row: MessageRow, occurrence: int) -> str:
-        faults = self._faults.get(occurrence)
+    def describe_loss(self, lost: LostMessage) -> str:
+        """Name a lost message and the fault that dropped it."""
+        row = lost.sent
+        faults = self._faults.get(lost.occurrence)
         fault = f'{faults[0].kind} "{faults[0].name}"' if faults else "a fault"
         message = f'"{row.type}" message from {row.process} to {row.dest} at {time_text(row.time)}'
         return printable(f"{message}, dropped by {fault}")
@@ -281,7 +285,7 @@ class _RowIndex:
         rows = _truncate(_operation_text(call, self._symbols) for call in calls.values())
         rows += _truncate(map(_event_text, events))
         rows += _truncate(map(self._message_text, messages))
-        rows += _truncate(map(_fault_text, faults))
+        rows += _truncate(map(_fault_rows_text, faults))
 
         time = "" if finding.time_ns is None else time_text(finding.time_ns)
         return EvidenceLine(time, printable(finding.untimed_text or finding.text), rows)
@@ -310,6 +314,7 @@ def _is_update(invoked: Operation) -> bool:
 
 
 def _message_rows(run: StoredRun, message_ids: set[int]) -> dict[int, list[MessageRow]]:
+    """Read the rows of these messages. If the log is damaged, add a note to the recording and keep what was read."""
     rows: dict[int, list[MessageRow]] = {}
     if not message_ids:
         return rows
@@ -347,7 +352,7 @@ def _event_text(event: EventRow) -> str:
     return printable(f"event {event.id}: {time_text(event.time)} {event.node} {event.event} {fields}")
 
 
-def _fault_text(rows: list[FaultRow]) -> str:
+def _fault_rows_text(rows: list[FaultRow]) -> str:
     first = rows[0]
     steps = ", ".join(f"{row.phase} {time_text(row.time)}" for row in rows)
     return printable(f"fault {first.name} ({first.kind}) {affected_nodes(first)}: {steps}")

@@ -32,7 +32,7 @@ def run_annotations(run: StoredRun, file: str, experiment_toml: str) -> Iterator
 
 def baseline_annotation(comparison: BaselineComparison, file: str) -> str:
     """Return the annotation of an experiment that is worse than its baseline."""
-    message = baseline_text.regression_summary(comparison, briefly=True)
+    message = baseline_text.regression_summary(comparison, without_table=True)
     return format_annotation("fail", file, 1, "Worse than the baseline", message)
 
 

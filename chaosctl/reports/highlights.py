@@ -23,11 +23,13 @@ from chaosctl.history.stored_run import StoredRun
 from chaosctl.metrics import depends_on_time
 from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.formatting import PHASE_LABELS, format_bounds, format_rounded, join_nonempty, time_text
-from chaosctl.reports.narrative import overall_value
+from chaosctl.reports.metric_values import overall_value, unit_of
 from chaosctl.text import printable
 
 MAX_METRICS = 4
 """Metrics that the opening shows."""
+
+PHASES = ("before", "faults", "after")
 
 
 class Highlight(msgspec.Struct, frozen=True):
@@ -49,12 +51,12 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
         _stable_latency(run),
     ]
 
-    # A threshold with a scope gets its own line, unless it belongs in the note of the availability line.
-    # That line has no such note if it shows a threshold for the whole run.
-    has_note = "availability" not in for_whole_run
-    scoped = [threshold for threshold in thresholds if _has_scope(threshold)]
-    with_own_line = [threshold for threshold in scoped if not (has_note and _is_in_availability_note(threshold))]
-    candidates += [_metric_highlight(run, threshold.metric, threshold) for threshold in with_own_line]
+    # The note of the availability line shows its threshold for the whole run, or else those for phases and sides.
+    note_lists_phases = "availability" not in for_whole_run
+    for threshold in filter(_has_scope, thresholds):
+        is_already_shown = note_lists_phases and _is_in_availability_note(threshold)
+        if not is_already_shown:
+            candidates.append(_metric_highlight(run, threshold.metric, threshold))
 
     # Metrics of the whole run follow, each once. Availability already has its line.
     names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
@@ -62,12 +64,6 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
 
     measured = [highlight for highlight in candidates if highlight is not None]
     return measured[:MAX_METRICS]
-
-
-def unit_of(run: StoredRun, metric: str) -> str:
-    """Return the unit of a metric, or "" if the run did not measure it."""
-    measured = run.metrics.get(metric) if run.metrics else None
-    return measured.unit if measured is not None else ""
 
 
 def _metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -125,7 +121,7 @@ def _stable_latency(run: StoredRun) -> Highlight | None:
 
 def _has_scope(threshold: ThresholdResult) -> bool:
     """Return whether a threshold covers only one operation (`f`), outcome (`type`), side or phase."""
-    return bool(threshold.f or threshold.type or threshold.side) or threshold.phase in ("before", "faults", "after")
+    return bool(threshold.f or threshold.type or threshold.side) or threshold.phase in PHASES
 
 
 def _scope_phrase(threshold: ThresholdResult) -> str:
@@ -134,7 +130,7 @@ def _scope_phrase(threshold: ThresholdResult) -> str:
     subject_phrase = f" for {subject}" if subject else ""
     side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
     side_phrase = f" on {side}" if side else ""
-    phase_phrase = f" {PHASE_LABELS[threshold.phase]}" if threshold.phase in ("before", "faults", "after") else ""
+    phase_phrase = f" {PHASE_LABELS[threshold.phase]}" if threshold.phase in PHASES else ""
     return subject_phrase + side_phrase + phase_phrase
 
 
@@ -153,15 +149,15 @@ def _availability_note(run: StoredRun, availability: MeasuredValue) -> str:
 
 def _availability_by_phase(run: StoredRun) -> str:
     """Describe availability by phase, or by side if there was a partition. Return "" if there is only one value."""
-    majority = _availability_text(run, "majority side", "faults", side="majority")
-    minority = _availability_text(run, "minority side", "faults", side="minority")
+    majority = _availability_text(run, "majority side", phase="faults", side="majority")
+    minority = _availability_text(run, "minority side", phase="faults", side="minority")
     if majority and minority:
         return f"during faults: {majority}, {minority}"
 
     phases = [
-        _availability_text(run, "before", "before"),
-        _availability_text(run, "during faults", "faults"),
-        _availability_text(run, "after", "after"),
+        _availability_text(run, "before", phase="before"),
+        _availability_text(run, "during faults", phase="faults"),
+        _availability_text(run, "after", phase="after"),
     ]
     measured = [text for text in phases if text]
     return ", ".join(measured) if len(measured) > 1 else ""
@@ -173,10 +169,10 @@ def _availability_text(run: StoredRun, label: str, phase: str, side: str = "") -
     if share is None or share.value is None:
         return ""
 
-    required = _required_availability(run, phase, side)
+    required = _availability_threshold_text(run, phase, side)
     if side and not required:
         # A side exists only during faults. So a threshold for that side in the whole run limits the same value.
-        required = _required_availability(run, "all", side)
+        required = _availability_threshold_text(run, "all", side)
     start = _startup_remark(run) if phase == "before" else ""
     remarks = join_nonempty(", ", start, required)
 
@@ -184,7 +180,7 @@ def _availability_text(run: StoredRun, label: str, phase: str, side: str = "") -
     return f"{text} ({remarks})" if remarks else text
 
 
-def _required_availability(run: StoredRun, phase: str, side: str) -> str:
+def _availability_threshold_text(run: StoredRun, phase: str, side: str) -> str:
     """Describe the last threshold for exactly this phase and side, or return ""."""
     thresholds = run.verdict.thresholds if run.verdict else []
     for threshold in reversed(thresholds):
@@ -198,5 +194,5 @@ def _startup_remark(run: StoredRun) -> str:
 
     Availability does not count those early failures, so the reader must learn that they were left out.
     """
-    started_ns = demand_of(run.recording).started_ns
+    started_ns = demand_of(run.recording).startup_end_ns
     return f"ready at {time_text(started_ns)}" if started_ns else ""

@@ -118,7 +118,7 @@ class _Screen:
         # The grace period follows the faults, so that the system can recover. A stepwise run also waits for a recovery
         # after each single fault, and nobody knows in advance how long that takes.
         recoveries = " plus recoveries" if plan.experiment.stepwise else ""
-        return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace:.1f} s{recoveries}"
+        return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace_s:.1f} s{recoveries}"
 
     def _nodes_line(self) -> Text:
         line = _line("nodes")

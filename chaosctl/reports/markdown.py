@@ -47,7 +47,7 @@ def render_baseline(comparison: BaselineComparison) -> str:
     """Return the section for a regression against the baseline."""
     headings = tuple(heading.capitalize() for heading in baseline_text.COLUMNS)
     table = [headings, ("---", "---:", "---:", "---:")]
-    table += [tuple(map(escape, row)) for row in baseline_text.rows(comparison)]
+    table += [tuple(map(escape, row)) for row in baseline_text.table_rows(comparison)]
     # A backtick in a command would end its code span, and cannot be escaped there.
     steps = [f"- {step.purpose}: `{step.command.replace('`', '')}`" for step in baseline_text.next_steps(comparison)]
     blocks = [

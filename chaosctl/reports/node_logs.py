@@ -22,7 +22,7 @@ async def follow(conductor: Conductor) -> None:
     """Copy new lines to our stderr until cancelled, then poll one last time."""
     logs = []
     for node in conductor.plan.nodes:
-        path = Path(conductor.members.directory(node)).parent / "stderr.log"
+        path = conductor.members.data_directory(node).parent / "stderr.log"
         logs.append(_FollowedLog(node, path))
 
     try:

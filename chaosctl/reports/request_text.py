@@ -18,7 +18,8 @@ from typing import NamedTuple
 from chaosctl.history.phases import FaultPeriod
 from chaosctl.history.records import END_OF_TIME
 from chaosctl.history.request_flow import Hop, RequestFlow, Step
-from chaosctl.reports.fault_text import name_nodes, timed_clause
+from chaosctl.reports.fault_text import describe_with_times
+from chaosctl.reports.node_names import name_nodes
 from chaosctl.reports.symbols import Symbols
 from chaosctl.text import printable
 
@@ -112,7 +113,8 @@ def _is_anchor(step: Step) -> bool:
 
 
 def _fault_note(fault: FaultPeriod, symbols: Symbols) -> Note:
-    return Note(f"{symbols.verdicts['fail']} {timed_clause(fault, nodes=(), end_ns=END_OF_TIME)}", is_fault=True)
+    description = describe_with_times(fault, all_nodes=(), run_end_ns=END_OF_TIME)
+    return Note(f"{symbols.verdicts['fail']} {description}", is_fault=True)
 
 
 def _shorten_label(label: str, columns: int) -> str:

@@ -25,11 +25,23 @@ from rich.text import Text
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
-from chaosctl.reports import baseline_text, summary, terminal
+from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.request_text import MAX_STEPS, STEPS_PER_ANCHOR
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.reports.terminal_parts import (
+    INDENT,
+    MAX_TEXT_WIDTH,
+    VERDICT_STYLES,
+    headline,
+    highlights_table,
+    paragraph_of,
+    request_block,
+    steps_table,
+    unwrapped_line,
+    wrap_text,
+)
 from chaosctl.text import plural, printable
 
 SCREEN_ROWS = 23
@@ -51,19 +63,19 @@ class ExperimentSummary(NamedTuple):
         story = story_of(run)
         if run.baseline is not None and run.is_worse and story.is_expected:
             return cls(_baseline_headline(run.baseline, symbols), is_expected=False)
-        return cls(terminal.headline(story, symbols), story.is_expected)
+        return cls(headline(story, symbols), story.is_expected)
 
     @classmethod
     def without_run(cls, name: str, why: str) -> "ExperimentSummary":
         """Return the outcome of an experiment that could not run."""
-        label = ("! NO VERDICT", terminal.VERDICT_STYLES["broken"])
+        label = ("! NO VERDICT", VERDICT_STYLES["broken"])
         return cls(Text.assemble(label, printable(f"  {name}  ({why})")), is_expected=False)
 
 
 def render(run: StoredRun, console: Console) -> None:
     """Print a run and its comparison with a baseline in at most SCREEN_ROWS rows."""
     symbols = symbols_for(console.encoding)
-    width = min(console.width, terminal.MAX_TEXT_COLUMNS)
+    width = min(console.width, MAX_TEXT_WIDTH)
     if run.baseline is not None and run.is_worse and run.verdict is not None and run.verdict.as_expected:
         sections = _regression_sections(run.baseline, symbols, width)
     else:
@@ -108,17 +120,17 @@ class _Section(NamedTuple):
 
 def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Section]:
     story = story_of(run, report_option="")
-    yield _Section(_Priority.VERDICT, [terminal.headline(story, symbols)])
+    yield _Section(_Priority.VERDICT, [headline(story, symbols)])
     yield _Section(_Priority.REASONS, _sentence_versions(story.reasons, width))
-    yield _Section(_Priority.TESTED, [terminal.paragraph_of(f"Tested: {story.tested}", width)])
+    yield _Section(_Priority.TESTED, [paragraph_of(f"Tested: {story.tested}", width)])
 
     if flow := failed_request(run):
         # Each version shows one message less, down to the few that are needed to understand a single fault.
         limits = range(MAX_STEPS, STEPS_PER_ANCHOR - 1, -1)
-        yield _Section(_Priority.REQUEST, [terminal.request_block(flow, symbols, width, limit) for limit in limits])
+        yield _Section(_Priority.REQUEST, [request_block(flow, symbols, width, limit) for limit in limits])
     for priority, paragraph in ((_Priority.DESCRIPTION, story.description), (_Priority.FAULTS, story.narrative)):
         if paragraph:
-            yield _Section(priority, [Group("", terminal.paragraph_of(paragraph, width))])
+            yield _Section(priority, [Group("", paragraph_of(paragraph, width))])
     if story.steps:
         yield _Section(_Priority.FAULTS, list(_step_table_versions(story.steps)))
 
@@ -126,18 +138,18 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
     for notes in (story.not_tried, problems):
         yield _Section(_Priority.CAVEATS, _sentence_versions(notes, width, MAX_NOTE_ROWS))
     if story.metrics:
-        yield _Section(_Priority.METRICS, [Group("", terminal.highlights_table(story, width))])
-    yield _Section(_Priority.NEXT, [terminal.unwrapped_line(f"  Next: {story.next_command}")])
+        yield _Section(_Priority.METRICS, [Group("", highlights_table(story, width))])
+    yield _Section(_Priority.NEXT, [unwrapped_line(f"  Next: {story.next_command}")])
     if run.baseline is not None:
         yield from _baseline_sections(run.baseline, symbols, width)
 
 
 def _regression_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
     yield from _baseline_sections(comparison, symbols, width)
-    table = [Text(line) for line in baseline_text.table(comparison)]
+    table = [Text(line) for line in baseline_text.table_lines(comparison)]
     yield _Section(_Priority.METRICS, [Group("", version, "") for version in _truncated_versions(table)])
     for step in baseline_text.next_steps(comparison):
-        yield _Section(_Priority.NEXT, [terminal.unwrapped_line(f"  {step.purpose}: {step.command}")])
+        yield _Section(_Priority.NEXT, [unwrapped_line(f"  {step.purpose}: {step.command}")])
 
 
 def _baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: int) -> Iterator[_Section]:
@@ -148,8 +160,8 @@ def _baseline_sections(comparison: BaselineComparison, symbols: Symbols, width: 
 
 
 def _baseline_headline(comparison: BaselineComparison, symbols: Symbols) -> Text:
-    style = terminal.VERDICT_STYLES["fail" if comparison.worse else "pass"]
-    return Text(baseline_text.render(comparison, symbols, quiet=True), style=style)
+    style = VERDICT_STYLES["fail" if comparison.worse else "pass"]
+    return Text(baseline_text.verdict_line(comparison, symbols), style=style)
 
 
 def _step_table_versions(steps: Sequence[StepRow]) -> Iterator[RenderableType]:
@@ -159,14 +171,14 @@ def _step_table_versions(steps: Sequence[StepRow]) -> Iterator[RenderableType]:
     recover, so the last rows matter most.
     """
     headings, *rows = steps
-    yield Group("", terminal.steps_table(steps))
+    yield Group("", steps_table(steps))
     for count in range(1, len(rows)):
         left_out = StepRow(f"... {count} earlier", "", "", "")
-        yield Group("", terminal.steps_table([headings, left_out, *rows[count:]]))
+        yield Group("", steps_table([headings, left_out, *rows[count:]]))
 
 
 def _sentence_versions(sentences: Sequence[str], width: int, limit: int = SCREEN_ROWS) -> list[RenderableType]:
-    lines = [line for sentence in sentences for line in terminal.wrap_text(sentence, width - 2).splitlines()]
+    lines = [line for sentence in sentences for line in wrap_text(sentence, width - INDENT).splitlines()]
     return _truncated_versions([Text(f"  {line}") for line in lines], limit)
 
 

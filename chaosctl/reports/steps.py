@@ -47,8 +47,8 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
     if not step_ends:
         return
 
-    # The demand has the operations that count for availability. `charged_at` is normally when one was scheduled. If it
-    # was under way when a fault began, and suffered from it, it counts from the start of that fault.
+    # The demand has the operations that count for availability. `attributed_time_ns` is normally when one was
+    # scheduled. If it was under way when a fault began, and suffered from it, it counts from the start of that fault.
     demand = demand_of(recording)
     ineffective = _faults_without_traffic(recording)
     unreadable_ns = _unreadable_since_ns(recording)
@@ -56,7 +56,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         step_end = step_ends.get(fault.row.name)
         if step_end is None or fault.row.name in ineffective:
             continue
-        calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < step_end.time]
+        calls = [call for call in demand.calls if fault.start_ns <= demand.attributed_time_ns(call) < step_end.time]
         yield StepRow(
             fault=printable(fault.row.name),
             at=f"{fault.start_ns / NS_PER_S:.1f} s",

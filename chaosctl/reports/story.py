@@ -21,7 +21,8 @@ from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
-from chaosctl.reports.highlights import Highlight, highlights_of, unit_of
+from chaosctl.reports.highlights import Highlight, highlights_of
+from chaosctl.reports.metric_values import unit_of
 from chaosctl.reports.narrative import narrate_run
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
 from chaosctl.text import plural, printable, shell_argument

@@ -32,7 +32,7 @@ from chaosctl.reports.formatting import (
     time_text,
     with_deadline,
 )
-from chaosctl.reports.highlights import unit_of
+from chaosctl.reports.metric_values import unit_of
 from chaosctl.text import printable
 
 PHASE_COLUMNS = ("before", "faults", "after", "all")

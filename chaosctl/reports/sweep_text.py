@@ -136,8 +136,8 @@ def coverage(document: SweepDocument) -> Iterator[str]:
     # "hit" counts the faults that had an effect.
     nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
     counts = []
-    for key, noun in nouns.items():
-        if median := medians[key]:
+    for field, noun in nouns.items():
+        if median := medians[field]:
             counts.append(f"{median:g} {plural(median, noun)}")
     yield f"Median run: {', '.join(counts) or 'no fault'}"
 
@@ -153,9 +153,9 @@ def main_metrics(metrics: Collection[str]) -> list[str]:
     return [key for key in keys if key in metrics]
 
 
-def is_shown_in_html(name: str) -> bool:
+def is_shown_in_html(key_text: str) -> bool:
     """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
-    key = MetricKey.parse(name)
+    key = MetricKey.parse(key_text)
     if key.phase != "all":
         return key.phase == "faults" and key.slices in (("majority",), ("minority",))
     if key.metric == "operations":
@@ -163,9 +163,9 @@ def is_shown_in_html(name: str) -> bool:
     return not key.slices
 
 
-def metric_label(name: str) -> str:
+def metric_label(key_text: str) -> str:
     """Turn a key such as "availability/faults/majority" into a row label."""
-    key = MetricKey.parse(name)
+    key = MetricKey.parse(key_text)
     phase = [] if key.phase == "all" else [key.phase]
     return " ".join([key.metric, *phase, *key.slices])
 
@@ -210,7 +210,7 @@ def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iter
     keys = main_metrics(metrics)
     if not keys:
         return
-    label_width = max(len("metrics"), *(len(metric_label(name)) for name in keys))
+    label_width = max(len("metrics"), *(len(metric_label(key)) for key in keys))
     is_narrow = label_width + CELL_WIDTH * len(QUANTILES) > width
     quantiles = NARROW_QUANTILES if is_narrow else QUANTILES
     cell_width = NARROW_CELL_WIDTH if is_narrow else CELL_WIDTH
@@ -220,17 +220,17 @@ def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iter
 
     yield ""
     yield line("metrics", quantiles)
-    for name in keys:
-        metric = metrics[name]
-        yield line(metric_label(name), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
+    for key in keys:
+        metric = metrics[key]
+        yield line(metric_label(key), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
 
     omitted = sum(map(_is_for_whole_run, metrics)) - len(keys)
     if omitted:
         yield f"{omitted} more metrics: --json or --html"
 
 
-def _is_for_whole_run(name: str) -> bool:
-    key = MetricKey.parse(name)
+def _is_for_whole_run(key_text: str) -> bool:
+    key = MetricKey.parse(key_text)
     return key.phase == "all" and not key.slices
 
 

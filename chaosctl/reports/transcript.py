@@ -58,11 +58,11 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
     rows: Iterator[Row] = merge(
         recording.faults, recording.operations, recording.events, recording.messages(), key=lambda row: row.time
     )
-    for time_ns, instant in groupby(rows, key=lambda row: row.time):
+    for time_ns, simultaneous in groupby(rows, key=lambda row: row.time):
         if end_ns is not None and time_ns >= end_ns:
             break
         # Rows before `start_ns` are formatted too, so that messages keep their numbers.
-        lines = [formatter.line(row) for row in _in_causal_order(instant)]
+        lines = [formatter.line(row) for row in _in_causal_order(simultaneous)]
         if start_ns is None or time_ns >= start_ns:
             yield from (line for line in lines if line is not None)
 
@@ -71,7 +71,7 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
         yield from wrap(verdict, MAX_VERDICT_COLUMNS, subsequent_indent="# ")
 
 
-def _in_causal_order(instant: Iterator[Row]) -> Iterator[Row]:
+def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:
     """Put rows with the same time into a plausible causal order.
 
     They come from four files, so their real order is lost. In a simulation, a node often receives a message, reports an
@@ -80,10 +80,10 @@ def _in_causal_order(instant: Iterator[Row]) -> Iterator[Row]:
     So the messages keep their order, and every other row waits. The rows of an actor are released just before the next
     message that it sends. Faults are released just before a dropped message. Rows that still wait come last.
 
-    `instant` must yield the messages after all other rows. `merge` does so, because they are its last input.
+    `simultaneous` must yield the messages after all other rows. `merge` does so, because they are its last input.
     """
     waiting: defaultdict[str, list[Row]] = defaultdict(list)
-    for row in instant:
+    for row in simultaneous:
         if not isinstance(row, MessageRow):
             waiting[_actor(row)].append(row)
             continue
@@ -92,7 +92,7 @@ def _in_causal_order(instant: Iterator[Row]) -> Iterator[Row]:
         elif row.status == "dropped":
             yield from waiting.pop(_FAULT_ACTOR, ())
         yield row
-    yield from sorted((row for rows in waiting.values() for row in rows), key=_rank)
+    yield from sorted((row for rows in waiting.values() for row in rows), key=_leftover_rank)
 
 
 def _actor(row: Operation | EventRow | FaultRow) -> str:
@@ -108,7 +108,7 @@ def _actor(row: Operation | EventRow | FaultRow) -> str:
     return _EXIT_ACTOR if row.role == RUNNER and row.event in ("killed", "exited") else row.node
 
 
-def _rank(row: Row) -> int:
+def _leftover_rank(row: Row) -> int:
     """Order the remaining rows of an instant: actions of nodes, the faults they triggered, then runner events."""
     if isinstance(row, FaultRow):
         return 1

@@ -68,8 +68,8 @@ class Application:
 
     def __post_init__(self) -> None:
         self._contracts = contracts_of(self.plan.experiment)
-        self._settle_ns = to_ns(self.plan.settle)  # How long readings must stay the same to count as final.
-        self._timeout_ns = to_ns(self.plan.recovery_timeout)
+        self._settle_ns = to_ns(self.plan.settle_s)  # How long readings must stay the same to count as final.
+        self._timeout_ns = to_ns(self.plan.recovery_timeout_s)
         self._deadline_ns = to_ns(self.plan.experiment.expect.deadline or 0)  # The time allowed for effects, or 0.
 
     def saw_outcome(self, invocation: Invocation, _node: str, sent_ns: int, row: Operation) -> None:
@@ -99,10 +99,14 @@ class Application:
         self.plan.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
         problem = await self._wait_for_outcomes(since_ns, max(timeout_ns, self._deadline_ns))
         self.plan.workload.is_holding = False
-        unserved = UnservedOperation(
-            "The application", "new operations completely", problem, is_final=False, is_required=False
-        )
-        return [unserved] if problem else []
+        if problem is None:
+            return []
+        # Reads in a report as: The application did not serve new operations completely.
+        return [
+            UnservedOperation(
+                "The application", "new operations completely", problem, is_final=False, is_required=False
+            )
+        ]
 
     async def refresh(self) -> bool:
         """Read the effects into `traces`, and return whether all queries worked."""
@@ -173,37 +177,43 @@ class Application:
             now_ns = self.clock.now_ns()
             waited_ns = now_ns - since_ns
             new_problems = self.journal.problems - earlier_problems
-            most_exits, node = max((new_problems[node, Died.event_name()], node) for node in self.plan.nodes)
+            most_exits, failing_node = max((new_problems[node, Died.event_name()], node) for node in self.plan.nodes)
 
             keeps_exiting = most_exits >= MAX_EARLY_EXITS and waited_ns >= self._settle_ns
             # Only "idle" matters here, and for that it is enough to say that at least one request lacks an effect.
             is_idle = wait.add_reading(await self.queries.read(), incomplete=1, now_ns=now_ns) == "idle"
             is_overdue = waited_ns >= max(self._timeout_ns, self._deadline_ns)
             if keeps_exiting or is_idle or is_overdue:
-                raise _no_first_effects(problem, waited_ns, is_idle=is_idle, exited_node=node if most_exits else None)
+                raise _no_first_effects(
+                    problem, waited_ns, is_idle=is_idle, exited_node=failing_node if most_exits else None
+                )
 
-    async def _wait_for_outcomes(self, since_ns: int, timeout_ns: int) -> str:
-        """Wait until one request of each kind, sent since then, has an outcome. Return what is missing, or "".
+    async def _wait_for_outcomes(self, since_ns: int, timeout_ns: int) -> str | None:
+        """Wait until one request of each kind, sent since then, has an outcome. Return what is missing, if any.
 
         The timeout starts again whenever an earlier request gets its outcome: the new ones may be behind a backlog.
         """
         deadline_ns = self.clock.now_ns() + timeout_ns
-        finished_before = 0
+        most_finished = 0
         while True:
             reading = await self.queries.read(with_pending=False)
             traces = self._make_traces(reading)
-            earlier = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns < since_ns]
-            recent = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns >= since_ns]
+            earlier_traces = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns < since_ns]
+            new_traces = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns >= since_ns]
 
-            finished = sum(trace.outcome is not None for trace in earlier)
-            if finished > finished_before:
-                finished_before = finished
+            finished_count = sum(trace.outcome is not None for trace in earlier_traces)
+            if finished_count > most_finished:
+                most_finished = finished_count
                 deadline_ns = self.clock.now_ns() + timeout_ns
 
-            working_operations = {trace.operation for trace in recent if trace.outcome is not None}
-            stuck = [trace for trace in recent if trace.is_acknowledged and trace.operation not in working_operations]
+            working_operations = {trace.operation for trace in new_traces if trace.outcome is not None}
+            stuck = [
+                trace for trace in new_traces if trace.is_acknowledged and trace.operation not in working_operations
+            ]
             problem = _describe_missing_effects(stuck[0], reading) if stuck else reading.error
-            if not problem or self.clock.now_ns() >= deadline_ns:
+            if not problem:
+                return None
+            if self.clock.now_ns() >= deadline_ns:
                 return problem
             await self.clock.sleep(READ_INTERVAL_NS)
 

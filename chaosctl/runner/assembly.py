@@ -29,13 +29,13 @@ from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.queries import Queries
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.runner.requests import TrialClient
 from chaosctl.runner.router import Router
 from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.script import Script
 from chaosctl.runner.servers import Servers, create_servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.system_control import SystemControl
+from chaosctl.runner.trial_client import TrialClient
 from chaosctl.runner.trials import Trials
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
@@ -78,12 +78,13 @@ def _make_system(
     members = Members(plan.nodes, launch_config, runtime, journal)
 
     network = Network(plan.experiment.network, plan.placement, random_stream(plan.seed, "network"))
-    services = create_services(LazyRandom(plan.seed, "services"))
-    router = Router(runtime, network, members, journal, services, has_adapters=plan.experiment.system.has_services)
+    maelstrom_services = create_services(LazyRandom(plan.seed, "services"))
+    has_adapters = plan.experiment.system.has_services
+    router = Router(runtime, network, members, journal, maelstrom_services, has_adapters=has_adapters)
     if plan.experiment.is_application:
         from chaosctl.runner.traffic import Traffic  # noqa: PLC0415 - only applications need the decoders.
 
-        router.traffic = Traffic(plan.experiment.system, journal, router.next_id)
+        router.traffic = Traffic(plan.experiment.system, journal, router.new_message_id)
     return SystemControl(plan, RunClock(runtime, journal), members, servers, router, Commands(journal))
 
 
@@ -109,7 +110,7 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
     health = Health(plan.workload, every_node_serves=plan.pattern is not None or application is not None)
     recovery_random = random_stream(plan.seed, "recovery")
     recovery = Recovery(health, clients, plan.workload, recovery_random, clock.now_ns, finish_operations)
-    timer = RecoveryTimer(plan.recovery_timeout, members, journal)
+    timer = RecoveryTimer(plan.recovery_timeout_s, members, journal)
 
     # A stepwise run waits for recovery after each fault, so `Steps` adds its faults to the schedule one at a time.
     timed_faults = [] if experiment.stepwise else experiment.faults
@@ -146,10 +147,10 @@ def _make_trials(application: Application, control: SystemControl, schedule: Sch
     clients = application.clients
     traffic = control.router.traffic
     assert traffic is not None, "the messages of an application have labels"
-    requests = TrialClient(plan, application, clients, control.members, control.clock)
-    clients.on_outcome.append(requests.saw_outcome)
-    traffic.observers.append(requests.saw_message)
-    return Trials(plan, application, requests, schedule, application.journal, control.clock)
+    client = TrialClient(plan, application, clients, control.members, control.clock)
+    clients.on_outcome.append(client.saw_outcome)
+    traffic.observers.append(client.saw_message)
+    return Trials(plan, application, client, schedule, application.journal, control.clock)
 
 
 def _connect(conductor: Conductor, runtime: Runtime) -> None:
@@ -168,7 +169,7 @@ def _connect(conductor: Conductor, runtime: Runtime) -> None:
 def _handle_exit(conductor: Conductor, name: str, incarnation: int, status: int) -> None:
     """Tell the owner of a process that it has exited, and tell the clients that were waiting for its answers."""
     owner = conductor.servers if name in conductor.servers.names else conductor.members
-    owner.exited(name, incarnation, status)
+    owner.saw_exit(name, incarnation, status)
     # The node of a service is an adapter process of chaosctl. Status 0 means that it has ended in an orderly way.
     has_answered_all = status == 0 and conductor.plan.experiment.system.has_services
     if not has_answered_all:
@@ -192,7 +193,7 @@ async def _finish_operations(clock: RunClock, clients: Clients, pause_ns: int = 
 
 
 class _ClientWire:
-    """Gives the clients their clock, the router and the journal. Implements `workloads.clients.ClientHost`."""
+    """Gives the clients their clock, the router and the journal. Implements `ClientHost`."""
 
     def __init__(self, clock: RunClock, router: Router, journal: Journal) -> None:
         self.now_ns = clock.now_ns

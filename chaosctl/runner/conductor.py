@@ -109,7 +109,7 @@ class Conductor:
             if not nodes:
                 continue
             await self.members.start_all(nodes)
-            if not self.members.is_any_up() or (system.has_services and self.members.not_ready):
+            if not self.members.is_any_up() or (system.has_services and self.members.start_failures):
                 raise RunError(self._why_not_ready())
 
         if self.application is not None:
@@ -130,7 +130,7 @@ class Conductor:
         self.schedule.begin()
         self.script.begin()
         self.listener.begin()
-        self.clients.begin()
+        self.clients.start_load()
 
         if self.trials is not None:
             await self.trials.warm_up()
@@ -148,7 +148,7 @@ class Conductor:
 
         A node that is still starting at the end has had no time to recover. So the period begins again once it is up.
         """
-        grace_ns = to_ns(self.plan.grace)
+        grace_ns = to_ns(self.plan.grace_s)
         await self.clock.sleep(grace_ns)
         if grace_ns and self.members.is_any_starting():
             await self._wait_for_restarts()
@@ -226,7 +226,7 @@ class Conductor:
         chaosctl does not know how often the user's nodes gossip, so it takes the longest pause that it saw between a
         node's messages. If that is 2 s, the nodes get at least 3 rounds of 2 s.
         """
-        settle_ns = to_ns(self.plan.settle)
+        settle_ns = to_ns(self.plan.settle_s)
         may_gossip_slowly = self.plan.pattern is None and self.plan.workload.settle
         if not may_gossip_slowly:
             return settle_ns
@@ -237,7 +237,7 @@ class Conductor:
         """Write the buffered rows and update the progress display, now and after each interval until `close`."""
         if not self._is_closed:
             self.journal.recorder.flush()
-            planned_s = self.plan.experiment.duration + self.plan.grace
+            planned_s = self.plan.experiment.duration + self.plan.grace_s
             progress.advance(f"{self.clock.now_ns() / NS_PER_S:.0f} of {planned_s:.0f} s")
             self.clock.call_at(self.clock.now_ns() + FLUSH_INTERVAL_NS, self._flush_periodically)
 
@@ -245,8 +245,8 @@ class Conductor:
         """Return the error message for a failed start, which names each reason once."""
         nodes_by_reason: dict[str, list[str]] = {}
         for node in self.members.names:
-            if node in self.members.not_ready:
-                reason = self.members.not_ready[node] + self._stdout_hint(node)
+            if node in self.members.start_failures:
+                reason = self.members.start_failures[node] + self._stdout_hint(node)
                 nodes_by_reason.setdefault(reason, []).append(node)
         reasons = (f"{_abbreviate(nodes)} {reason}" for reason, nodes in nodes_by_reason.items())
         return "the system did not start: " + "; ".join(reasons)

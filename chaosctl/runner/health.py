@@ -1,18 +1,14 @@
-"""Tracks which nodes serve which operations, from the outcomes that clients see. `recovery.py` waits on this.
+"""Decides from the outcomes that clients see whether a system has recovered from a fault.
 
-A *route* is one kind of operation through one node, such as writes through n2. An operation ends in one of three ways:
+A *route* is one kind of operation through one node, such as writes through n2. The system has recovered when each route
+answers again, and each kind that succeeded before succeeds again. Both are needed, because a refusal is an answer too:
+a healthy node refuses a cas from the wrong value, but it must not refuse every cas.
 
-    success    the node carried it out
-    refusal    the node declined it as a healthy node may, such as a cas from the wrong value
-    failure    anything else: a timeout, a broken connection, or an error such as "not the leader"
+Some systems serve writes only at their leader. Nothing declares this, so `Health` infers it. Suppose that n1 served
+writes before the first fault, while n2 *rejected* them with an error of its own, such as "not the leader". After n1 has
+crashed, n2 serves writes and n1 rejects them. That system has recovered, although one route still fails.
 
-Successes and refusals are *answers*. After a fault, a system has recovered when every route answers again, and each
-kind of operation that succeeded before succeeds again. Until the workload shows that, `recovery.py` sends extra
-operations, called *probes*.
-
-Some systems serve an operation only at their leader, and the other nodes *reject* it: they fail it with an error of
-their own. Nothing declares this, so `Health` infers it from the outcomes before the first fault. If only n1 served
-writes then, and only n2 does now, the system has recovered although n1 rejects them.
+`recovery.py` sends extra operations, called *probes*, on the routes that have yet to show their recovery.
 """
 
 from collections import defaultdict
@@ -46,7 +42,7 @@ class Route(NamedTuple):
 class RouteState(msgspec.Struct):
     """What clients have seen of a route."""
 
-    answers: int = 0
+    answer_count: int = 0
     """Answers since the last fault, and since the last operation of the workload that got none."""
     failure: Operation | None = None
     """The last operation, if it got no answer."""
@@ -60,9 +56,27 @@ class RouteState(msgspec.Struct):
     """Consecutive rounds of probing without an outcome on this route."""
 
     @property
-    def error(self) -> str:
-        """The name of the last operation's error; empty if it was answered."""
-        return str(self.failure.error[0]) if self.failure and self.failure.error else ""
+    def error_name(self) -> str | None:
+        """The error of the last operation, if it failed."""
+        return str(self.failure.error[0]) if self.failure and self.failure.error else None
+
+    @property
+    def is_rejecting(self) -> bool:
+        """Whether the node itself failed the last operation, as a follower would."""
+        return bool(self.error_name) and self.error_name not in NO_REPLY_ERRORS
+
+
+class KindState(msgspec.Struct):
+    """What clients have seen of one kind of operation, on all nodes together."""
+
+    has_succeeded: bool = False
+    has_succeeded_since_fault: bool = False
+    refusals_since_success: int = 0
+    last_refusal: Operation | None = None
+
+    # Only from before the first fault.
+    last_serving_node: str | None = None
+    was_served_by_two_at_once: bool = False
 
 
 class Health:
@@ -75,35 +89,32 @@ class Health:
         self._workload = workload
         self._every_node_serves = every_node_serves
         self._last_fault_ns: int | None = None
-        self._refusals_in_a_row: dict[str, int] = {}  # For each kind that has ever succeeded.
-        self._last_refusal: dict[str, Operation] = {}
-        self._last_serving_node: dict[str, str] = {}  # By kind: the node that answered last.
-        self._leaderless_kinds: set[str] = set()  # Kinds that two nodes served at the same time, before any fault.
+        self._kinds: defaultdict[str, KindState] = defaultdict(KindState)
 
     # What happens during the run.
 
     def saw_fault(self, time_ns: int) -> None:
         """Note that a fault began or ended: earlier answers no longer show that the system serves."""
         self._last_fault_ns = time_ns
-        # Treat every kind as if it had been refused too often, so that each must succeed once more.
-        self._refusals_in_a_row = dict.fromkeys(self._refusals_in_a_row, MAX_REFUSALS)
+        for kind_state in self._kinds.values():
+            kind_state.has_succeeded_since_fault = False
         for state in self.routes.values():
-            state.answers = 0
+            state.answer_count = 0
             state.missed_rounds = 0
 
-    def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
+    def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
         """Note how an operation ended that a client first sent to this node."""
         kind = self._workload.kind_of(invocation)
         route = Route(node, kind)
         state = self.routes[route]
-        state.has_served |= row.is_answer
-        state.is_used_by_workload |= not row.final
+        state.has_served |= outcome.is_answer
+        state.is_used_by_workload |= not outcome.final
         if self._last_fault_ns is None:
-            self._record_baseline(route, row)
+            self._record_baseline(route, outcome)
         elif sent_ns < self._last_fault_ns:
             return  # It says nothing about the system after the fault.
-        self._count_answer(state, row)
-        self._count_refusal(kind, row)
+        self._count_answer(state, outcome)
+        self._count_success_or_refusal(kind, outcome)
 
     # What recovery needs to know.
 
@@ -118,27 +129,32 @@ class Health:
 
     def serving_nodes(self) -> list[str]:
         """Return the nodes that have answered since the last fault."""
-        return sorted({route.node for route, state in self.routes.items() if state.answers})
+        return sorted({route.node for route, state in self.routes.items() if state.answer_count})
 
-    def successors(self, routes: list[Route]) -> list[Route]:
+    def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
         """Return the routes through which a new leader might serve the kinds that fail on these routes."""
         if self._every_node_serves:
             return []
-        failing = [route for route in routes if self.routes[route].failure or self.is_only_refused(route.kind)]
-        kinds = dict.fromkeys(route.kind for route in failing)
+        failing_routes = [
+            route for route in routes if self.routes[route].failure or self.must_succeed_again(route.kind)
+        ]
+        kinds = dict.fromkeys(route.kind for route in failing_routes)
         candidates = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
-        return [route for route in candidates if not self.routes[route].answers]
+        return [route for route in candidates if not self.routes[route].answer_count]
 
-    def is_only_refused(self, kind: str) -> bool:
-        """Return whether a kind of operation used to succeed, and has not done so lately."""
-        return self._refusals_in_a_row.get(kind, 0) >= MAX_REFUSALS
+    def must_succeed_again(self, kind: str) -> bool:
+        """Return whether a kind of operation used to succeed, but not since the last fault or many refusals."""
+        kind_state = self._kinds[kind]
+        if not kind_state.has_succeeded:
+            return False
+        return not kind_state.has_succeeded_since_fault or kind_state.refusals_since_success >= MAX_REFUSALS
 
     def must_serve(self, route: Route) -> bool:
         """Return whether to wait for a route: some node has served its kind, and no leader serves it instead."""
-        if self._every_node_serves and self.routes[route].error != "not-supported":
+        if self._every_node_serves and self.routes[route].error_name != "not-supported":
             return True
         was_ever_served = any(peer.has_served for peer in self._states_by_node(route.kind).values())
-        return was_ever_served and not self._other_leader(route)
+        return was_ever_served and not self._leader_instead_of(route)
 
     def leader_to_ask(self, route: Route) -> str | None:
         """Return the leader to ask in place of this route's node, or None.
@@ -147,84 +163,86 @@ class Health:
         """
         peers = self._states_by_node(route.kind).values()
         has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
-        return self._other_leader(route) if has_followers and not self._every_node_serves else None
+        return self._leader_instead_of(route) if has_followers and not self._every_node_serves else None
 
     def describe_failure(self, route: Route) -> UnservedOperation | None:
         """Return how a route fails; None if nothing was seen to fail."""
         state = self.routes[route]
-        row = state.failure
-        if row is None and self.is_only_refused(route.kind):
-            row = self._last_refusal.get(route.kind)
-        if row is None:
+        outcome = state.failure
+        if outcome is None and self.must_succeed_again(route.kind):
+            outcome = self._kinds[route.kind].last_refusal
+        if outcome is None:
             return None
-        error = ": ".join(str(part) for part in row.error or () if part)
-        is_required = self.must_serve(route) and not self._could_be_healthy(state, row)
-        return UnservedOperation(route.node, route.kind, error, row.final, is_required=is_required)
+        error = ": ".join(str(part) for part in outcome.error or () if part)
+        is_required = self.must_serve(route) and not self._could_be_healthy(state, outcome)
+        return UnservedOperation(route.node, route.kind, error, outcome.final, is_required=is_required)
 
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
         can_be_probed = state.is_used_by_workload and state.missed_rounds < MAX_MISSED_ROUNDS
-        return can_be_probed and (state.answers < MIN_ANSWERS or self.is_only_refused(route.kind))
+        return can_be_probed and (state.answer_count < MIN_ANSWERS or self.must_succeed_again(route.kind))
 
-    def _could_be_healthy(self, state: RouteState, row: Operation) -> bool:
+    def _could_be_healthy(self, state: RouteState, outcome: Operation) -> bool:
         """Return whether a healthy node could fail like this: a lock is held, or the node was always a follower."""
-        if row.refused and row.f in self._workload.exclusive:
+        if outcome.refused and outcome.f in self._workload.exclusive:
             return True
-        always_rejected = state.failed_before_faults and not state.has_served and state.error not in NO_REPLY_ERRORS
-        return always_rejected and not self._every_node_serves
+        has_always_failed = state.failed_before_faults and not state.has_served
+        return has_always_failed and state.error_name not in NO_REPLY_ERRORS and not self._every_node_serves
 
     # Counting outcomes.
 
-    def _record_baseline(self, route: Route, row: Operation) -> None:
+    def _record_baseline(self, route: Route, outcome: Operation) -> None:
         """Learn from an outcome before the first fault which nodes serve its kind."""
         state = self.routes[route]
-        if not row.is_answer:
+        if not outcome.is_answer:
             state.failed_before_faults = True
             return
         # Answers from n1, then n2, then n1 again show that both serve. After a change of leader, n1 would have stopped.
-        if state.answers and self._last_serving_node[route.kind] != route.node:
-            self._leaderless_kinds.add(route.kind)
-        self._last_serving_node[route.kind] = route.node
+        kind_state = self._kinds[route.kind]
+        if state.answer_count and kind_state.last_serving_node != route.node:
+            kind_state.was_served_by_two_at_once = True
+        kind_state.last_serving_node = route.node
         state.served_before_faults = True
 
-    def _count_answer(self, state: RouteState, row: Operation) -> None:
+    def _count_answer(self, state: RouteState, outcome: Operation) -> None:
         state.missed_rounds = 0
-        state.failure = None if row.is_answer else row
-        if row.is_answer:
-            state.answers += 1
+        state.failure = None if outcome.is_answer else outcome
+        if outcome.is_answer:
+            state.answer_count += 1
         elif not self.is_probing:
             # Only the workload must get its answers in a row. On a network that always loses some messages, probes
             # could otherwise go on for ever although the system is healthy.
-            state.answers = 0
+            state.answer_count = 0
 
-    def _count_refusal(self, kind: str, row: Operation) -> None:
+    def _count_success_or_refusal(self, kind: str, outcome: Operation) -> None:
         """Count the refusals of a kind since its last success.
 
         Kinds that never succeeded are not counted. Neither are `exhaustible` ones, such as a withdrawal, which a
         healthy system refuses for ever once the money is used up.
         """
-        if row.type == "ok" and row.f not in self._workload.exhaustible:
-            self._refusals_in_a_row[kind] = 0
-        elif row.refused and kind in self._refusals_in_a_row:
-            self._last_refusal[kind] = row
+        kind_state = self._kinds[kind]
+        if outcome.type == "ok" and outcome.f not in self._workload.exhaustible:
+            kind_state.has_succeeded = True
+            kind_state.has_succeeded_since_fault = True
+            kind_state.refusals_since_success = 0
+        elif outcome.refused and kind_state.has_succeeded:
+            kind_state.last_refusal = outcome
             if not self.is_probing:  # Concurrent probes cause conflicts, which must not undo a success.
-                self._refusals_in_a_row[kind] += 1
+                kind_state.refusals_since_success += 1
 
     # Inferring leaders.
 
-    def _other_leader(self, route: Route) -> str | None:
+    def _leader_instead_of(self, route: Route) -> str | None:
         """Return the one node that serves what this node rejects, unless several nodes used to serve it."""
         peers = self._states_by_node(route.kind)
-        error = self.routes[route].error
-        is_rejecting = bool(error) and error not in NO_REPLY_ERRORS
-        if not is_rejecting or self._is_leaderless(route.kind):
+        if not self.routes[route].is_rejecting or self._is_leaderless(route.kind):
             return None
-        serving = [node for node, peer in peers.items() if peer.answers and peer.failure is None]
-        return serving[0] if len(serving) == 1 else None
+        serving_nodes = [node for node, peer in peers.items() if peer.answer_count and peer.failure is None]
+        return serving_nodes[0] if len(serving_nodes) == 1 else None
 
     def _is_leaderless(self, kind: str) -> bool:
         """Return whether several nodes served this kind before any fault, other than as successive leaders."""
-        if kind in self._leaderless_kinds:
+        if self._kinds[kind].was_served_by_two_at_once:
             return True
         peers = self._states_by_node(kind).values()
         # If the leader had changed, some node would have failed an operation while it was a follower.

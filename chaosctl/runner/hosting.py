@@ -16,6 +16,7 @@ from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from chaosctl.runner.assembly import assemble
 from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.event_limit import max_events_per_s
 from chaosctl.runner.interrupts import Interrupts
 from chaosctl.runner.journal import record_limit
 from chaosctl.runner.machine import connect_service, mount_disks
@@ -58,7 +59,8 @@ def host_on_processes(
                 if carrier is not None:  # The TCP proxy or packet switch between services.
                     network = conductor.router.network
                     report = conductor.journal.reached_past_network
-                    nursery.start_soon(carrier.carry, network, runtime, runtime.roots, report, conductor.router.traffic)
+                    traffic = conductor.router.traffic
+                    nursery.start_soon(carrier.carry, network, runtime, runtime.root_pids, report, traffic)
                 await _run_and_update_status(main, conductor, status)
                 nursery.cancel_scope.cancel()
 
@@ -132,7 +134,7 @@ def _host_simulation(
     try:
         with interrupts or nullcontext():
             run_simulated(
-                plan.seed, root_task, create_node, plan.events_per_s, is_interrupted=lambda: status.interrupted
+                plan.seed, root_task, create_node, max_events_per_s(plan), is_interrupted=lambda: status.interrupted
             )
     except LimitReached as limit:
         record_limit(recorder, status.end_ns, str(limit))

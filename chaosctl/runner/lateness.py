@@ -13,10 +13,18 @@ The first two also say which *slowdown* would have helped: the factor by which t
 from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, MachineDelay, slowdown_for
+from chaosctl.runtimes.cpu_probe import slowdown_for
+from chaosctl.runtimes.delays import MachineDelay
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.units import NS_PER_MS, NS_PER_S
 from chaosctl.workloads.operation_log import Tally
+
+MAX_LATENESS_RATIO = 1.5
+"""Delay that the machine may add to a message, as a multiple of the link latency, before metrics change.
+
+Measured on 2 cores with 1 ms latency: an idle machine added 0.5 to 1.4 ms. At a load average of 12 it added 1.4 to 2.7
+ms, and two-phase commit lost 10 to 40 % of its availability. A slowdown of 4 restored both.
+"""
 
 MAX_SYNC_DELAY_NS = 50 * NS_PER_MS
 """A longer delay of a sync comes from a fault that paused the node, not from the machine."""
@@ -61,13 +69,12 @@ class Lateness:
     def _record_stalls(self, delay: MachineDelay) -> None:
         """Record the stalls that were long enough to change the run.
 
-        The plan has two limits. A stall beyond `shortest_timeout` can make a timeout expire. `shortest_delay` may be
-        lower still, because a script relies on the order of messages. The event names the larger limit that was
-        exceeded.
+        A stall beyond `shortest_timeout` can make a timeout expire. `max_harmless_stall` may be lower still, because a
+        script relies on the order of messages. The event names the larger limit that was exceeded.
         """
         limit = self._plan.shortest_timeout
         if delay.longest_ns <= limit.seconds * NS_PER_S:
-            limit = self._plan.shortest_delay
+            limit = self._plan.max_harmless_stall
         limit_ns = limit.seconds * NS_PER_S
         if delay.longest_ns <= limit_ns:
             return
@@ -81,11 +88,11 @@ class Lateness:
             timeout_ns=round(limit_ns),
             timeout_key=limit.key,
             delays=tuple(stalls),
-            slowdown_needed=self._slowdown_needed(delay.longest_ns, self._plan.shortest_delay.seconds),
+            slowdown_needed=self._slowdown_needed(delay.longest_ns, self._plan.max_harmless_stall.seconds),
         )
 
     def _record_late_messages(self, mean_delay_ns: float) -> None:
-        limit_s = MAX_LATENESS_RATIO * self._plan.latency
+        limit_s = MAX_LATENESS_RATIO * self._plan.latency_s
         if mean_delay_ns > limit_s * NS_PER_S:
             slowdown = self._slowdown_needed(mean_delay_ns, limit_s)
             self._journal.event(MessagesLate, mean_ns=round(mean_delay_ns), slowdown_needed=slowdown)

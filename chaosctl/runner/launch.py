@@ -64,7 +64,7 @@ def make_launch_config(
     settings = Settings(
         pattern=pattern,
         placement={role: list(hosts) for role, hosts in plan.placement.items()} or None,
-        options=plan.timeouts.options,
+        options=plan.timeouts.node_options,
         broken=system.broken,
         seed=plan.seed,
         origin_ns=origin_ns,

@@ -27,7 +27,9 @@ def check_machine(plan: Plan) -> None:
             raise MissingRequirement(
                 f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {install_command}"
             )
-    if plan.small_disks:  # A disk that a fault can fill is a file system of its own, which must be mounted.
+    if (
+        plan.servers_with_disk_faults
+    ):  # A disk that a fault can fill is a file system of its own, which must be mounted.
         why_not = enter_mount_namespace()
         if why_not:
             raise MissingRequirement(f"{plan.experiment.name}: unknown, not run: {why_not}")

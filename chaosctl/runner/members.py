@@ -3,15 +3,12 @@
     down --start--> starting --init_ok--> up --kill or exit--> down
 
 Each start is a new *incarnation*, whose first message is `init`. That message bypasses the network, so no fault drops
-it. A node is *live* while it is starting or up, even if it is paused.
+it. Some workloads follow it with a *greeting*, such as Maelstrom's `topology`, which the node must answer too.
 
-The runtime only reports that a process has exited. `Members` knows whether a fault caused that exit or the node failed
-on its own, which the verdict must not confuse.
-
-A node runs one of three things: a *pattern*, which is an algorithm written for chaosctl; the user's own command; or an
-*adapter*, a process of chaosctl that starts a service and translates messages for it. The last two are *external*.
-
-Some workloads follow init with a *greeting*, such as Maelstrom's `topology`. The node is up once it has answered both.
+A process exits some time after it is killed. So a crash of n1 goes like this: `kill` marks n1 as down and exiting.
+`restart` may come before the process is gone, and then only leaves a pending restart. When the runtime reports the
+exit, `saw_exit` finds that it was expected, and starts the next incarnation. An exit that no fault explains is recorded
+as a problem of the node instead.
 """
 
 from collections.abc import Callable
@@ -23,7 +20,7 @@ import msgspec
 import trio
 from msgspec.structs import asdict, replace
 
-from chaosctl.errors import BUG_PREFIX, REFUSAL_PREFIX, USER_ERROR_PREFIX, RunError
+from chaosctl.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.events import TERMINATED
 from chaosctl.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
 from chaosctl.history.records import EventRow
@@ -33,6 +30,7 @@ from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.launch import LaunchConfig
 from chaosctl.runner.leaders import Leaders
+from chaosctl.runner.node_stderr import NodeStderr
 from chaosctl.runtimes.runtime import KILLED_STATUS, Launch, Runtime
 from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
 
@@ -52,6 +50,13 @@ MIN_RESTART_INTERVAL_NS = 100 * NS_PER_MS
 """Throttles a node that is restarted automatically and keeps exiting."""
 
 
+class PendingRestart(msgspec.Struct, frozen=True):
+    """The arguments of a `Members.start` that has to wait."""
+
+    lost_syncs: int = 0
+    wipe: bool = False
+
+
 class Member(msgspec.Struct):
     """The runner's view of one node."""
 
@@ -68,10 +73,8 @@ class Member(msgspec.Struct):
     A node kills itself when its disk fails, and must not be blamed for that exit. We still remember a fault that has
     ended, because a paused node may notice the failure only when it resumes.
     """
-    is_overdue: bool = False
-    """This incarnation has been reported for not answering init."""
-    pending_restart: Callable[[], None] | None = None
-    """Starts the next incarnation, once the old process has exited."""
+    is_init_overdue: bool = False
+    pending_restart: PendingRestart | None = None
     started_ns: int = 0
     armed: list[ArmedPoint] = msgspec.field(default_factory=list)
     """The places in the pattern's code at which a fault waits for this node. They stay armed after a restart."""
@@ -80,12 +83,13 @@ class Member(msgspec.Struct):
 
     @property
     def is_live(self) -> bool:
+        """Whether the node is starting or up, even if it is paused."""
         return self.state != "down"
 
     @property
     def can_become_ready(self) -> bool:
         """Whether it makes sense to wait for the node's answer to init."""
-        return not self.is_paused and not self.is_overdue
+        return not self.is_paused and not self.is_init_overdue
 
     @property
     def is_about_to_restart(self) -> bool:
@@ -97,7 +101,7 @@ class Member(msgspec.Struct):
         self.state = "starting"
         self.started_ns = now_ns
         self.is_paused = False
-        self.is_overdue = False
+        self.is_init_overdue = False
         self.disk_fault = None
 
 
@@ -107,16 +111,15 @@ class Members:
     def __init__(self, names: tuple[str, ...], config: LaunchConfig, runtime: Runtime, journal: Journal) -> None:
         self.names = names
         self.by_name = {name: Member(name) for name in names}
-        self.directory = config.directory
-        """Maps a node to its data directory."""
         self.on_start: Callable[[str], None] = lambda _name: None
         """Called as soon as a new incarnation can receive messages."""
-        self.not_ready: dict[str, str] = {}
-        """The nodes that failed to start, each with the reason."""
+        self.start_failures: dict[str, str] = {}
+        """Why each node that failed to start did so."""
+        self.has_lost_node = False
+        """Whether a node has exited on its own and will not be started again."""
         self.is_external = config.command is not None
         """Whether the nodes run a command rather than a built-in pattern."""
         self._readiness_changed = trio.Event()
-        self._has_lost_node = False
         self._leaders = Leaders()
         self._config = config
         self._runtime = runtime
@@ -130,6 +133,9 @@ class Members:
 
     def is_live(self, name: str) -> bool:
         return self.by_name[name].is_live
+
+    def data_directory(self, name: str) -> Path:
+        return Path(self._config.directory(name))
 
     def is_listening(self, name: str) -> bool:
         """Return whether messages reach a node.
@@ -154,10 +160,6 @@ class Members:
             if member.state == "starting" or member.is_about_to_restart
         )
 
-    def is_any_gone(self) -> bool:
-        """Return whether a node has exited on its own and will not be started again."""
-        return self._has_lost_node
-
     def saw_event(self, event: EventRow) -> None:
         """Track changes of leadership, and the exit of a service after SIGTERM."""
         if event.event == self._config.leader_event:
@@ -172,7 +174,7 @@ class Members:
     # Starting, and the init handshake.
 
     async def start_all(self, names: list[str]) -> None:
-        """Start these nodes, and wait until each is up or listed in `not_ready`."""
+        """Start these nodes, and wait until each is up or listed in `start_failures`."""
         for name in names:
             self.start(name)
         while not self._have_all_started():
@@ -185,7 +187,7 @@ class Members:
         member.begin_incarnation(self._runtime.now_ns())
         self._journal.event(Started, node=name, incarnation=member.incarnation, wiped=wipe, lost_syncs=lost_syncs)
         self._runtime.start(self._make_launch(member, lost_syncs=lost_syncs, wipe=wipe))
-        self._request(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
+        self._send_handshake(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
         self.on_start(name)
         self._check_init_timeout(member, member.incarnation)
 
@@ -196,10 +198,10 @@ class Members:
             return
         greeting = self._config.greeting(name)
         if message_type == "init_ok" and greeting is not None:
-            self._request(name, greeting, GREETING_MSG_ID)
+            self._send_handshake(name, greeting, GREETING_MSG_ID)
         elif message_type == "init_ok" or (greeting is not None and in_reply_to == GREETING_MSG_ID):
             member.state = "up"
-            self.not_ready.pop(name, None)
+            self.start_failures.pop(name, None)
             self._journal.event(Ready, node=name, incarnation=member.incarnation)
             self._readiness_changed.set()
 
@@ -213,7 +215,7 @@ class Members:
         for member in self.by_name.values():
             waited_ns = self._runtime.now_ns() - member.started_ns
             if member.state == "starting" and member.can_become_ready and waited_ns >= MIN_INIT_WAIT_NS:
-                self._report_overdue(
+                self._report_missing_init_ok(
                     member, f"in the {waited_ns / NS_PER_S:.1f} s from its start to the end of the run"
                 )
 
@@ -228,14 +230,22 @@ class Members:
             armed=[replace(point, seen=member.points_seen.get(point.name, 0)) for point in member.armed],
             lose_tail=lost_syncs,
         )
-        return Launch(member.name, member.incarnation, config.command, settings, wipe, leaves_group=config.is_service)
+        return Launch(
+            member.name,
+            member.incarnation,
+            config.command,
+            settings,
+            wipe,
+            has_detached_children=config.is_service,
+            is_adapter=config.is_service,
+        )
 
     def _have_all_started(self) -> bool:
         """Return whether every node that was started is up or has failed to start."""
-        started = (member for member in self.by_name.values() if member.incarnation >= 0)
-        return all(member.state == "up" or member.name in self.not_ready for member in started)
+        started_members = (member for member in self.by_name.values() if member.incarnation >= 0)
+        return all(member.state == "up" or member.name in self.start_failures for member in started_members)
 
-    def _request(self, name: str, body: dict[str, Any], msg_id: int) -> None:
+    def _send_handshake(self, name: str, body: dict[str, Any], msg_id: int) -> None:
         """Send init or the greeting, bypassing the network."""
         line = {"src": INIT_CLIENT, "dest": name, "body": body | {"msg_id": msg_id}}
         self._runtime.deliver(name, msgspec.json.encode(line))
@@ -255,14 +265,14 @@ class Members:
         if self._runtime.now_ns() < deadline_ns:
             self._runtime.call_at(deadline_ns, partial(self._check_init_timeout, member, incarnation))
         else:
-            self._report_overdue(member, f"within {self.init_timeout_ns / NS_PER_S:g} s (is stdout flushed?)")
+            self._report_missing_init_ok(member, f"within {self.init_timeout_ns / NS_PER_S:g} s (is stdout flushed?)")
             self._readiness_changed.set()
 
-    def _report_overdue(self, member: Member, how_long: str) -> None:
-        member.is_overdue = True
+    def _report_missing_init_ok(self, member: Member, how_long: str) -> None:
+        member.is_init_overdue = True
         request_name = "init, or the topology," if self._config.greeting(member.name) else "init"
-        self.not_ready[member.name] = f"did not answer {request_name} {how_long}"
-        why = f"no answer {how_long}{self._stderr_summary(member.name)}"
+        self.start_failures[member.name] = f"did not answer {request_name} {how_long}"
+        why = self._read_stderr(member.name).explain(f"no answer {how_long}")
         self._journal.event(NoInitOk, node=member.name, incarnation=member.incarnation, why=why)
 
     # Faults.
@@ -273,10 +283,10 @@ class Members:
         # An earlier crash may be about to restart the node. Cancel that, so that it stays down until this crash ends.
         member.pending_restart = None
         if member.is_live:
-            self._kill(member)
+            self._kill_process(member)
 
     def terminate(self, name: str, grace_s: float) -> None:
-        """Have the adapter send SIGTERM to its service, which stays up until it ends or `grace_s` is over."""
+        """Have a node's adapter send SIGTERM to its service, which stays up until it ends or `grace_s` is over."""
         member = self.by_name[name]
         if member.state != "up":  # The adapter reads no line before its service is ready.
             self.kill(name)
@@ -292,7 +302,7 @@ class Members:
         """Start a node as soon as its old process has exited. Does nothing if the node is running."""
         member = self.by_name[name]
         if member.is_exiting:
-            member.pending_restart = partial(self.start, name, lost_syncs=lost_syncs, wipe=wipe)
+            member.pending_restart = PendingRestart(lost_syncs, wipe)
         elif member.state == "down":
             self.start(name, lost_syncs=lost_syncs, wipe=wipe)
 
@@ -312,13 +322,13 @@ class Members:
     def cut_power(self, name: str) -> None:
         """Discard a service's unsynced writes. A pattern's node loses them in every crash anyway."""
         if self.is_external:
-            cut_power(Path(self._config.directory(name)))
+            cut_power(self.data_directory(name))
 
-    def break_disk(self, name: str) -> None:
+    def saw_disk_break(self, name: str) -> None:
         """Note the start of a disk fault, so that the node is not blamed if it kills itself."""
         self.by_name[name].disk_fault = "active"
 
-    def repair_disk(self, name: str) -> None:
+    def saw_disk_repair(self, name: str) -> None:
         """Note the end of the disk fault. If the node still exits because of it, it is restarted."""
         member = self.by_name[name]
         if member.disk_fault == "active":
@@ -341,7 +351,7 @@ class Members:
         if self.is_live(name):
             self._runtime.deliver(name, msgspec.json.encode({"src": RUNNER, "dest": name, "body": message}))
 
-    def _kill(self, member: Member) -> None:
+    def _kill_process(self, member: Member) -> None:
         self._journal.event(Killed, node=member.name, incarnation=member.incarnation)
         self._mark_down(member)
         member.is_exiting = True
@@ -349,11 +359,11 @@ class Members:
 
     def _kill_if_still_exiting(self, member: Member, incarnation: int) -> None:
         if member.incarnation == incarnation and member.is_exiting:
-            self._kill(member)
+            self._kill_process(member)
 
     # Exits.
 
-    def exited(self, name: str, incarnation: int, status: int) -> None:
+    def saw_exit(self, name: str, incarnation: int, status: int) -> None:
         """Record the exit of a process and do any pending restart. Raises RunError if the node refused to run."""
         member = self.by_name[name]
         if incarnation != member.incarnation:
@@ -387,7 +397,7 @@ class Members:
         self._report_death(member.name, status, was_starting=was_starting)
 
         if not self._config.restarts_after_exit:
-            self._has_lost_node = True
+            self.has_lost_node = True
         elif member.state == "down":
             self._schedule_restart(member)
         self._readiness_changed.set()
@@ -395,20 +405,21 @@ class Members:
     def _report_death(self, name: str, status: int, *, was_starting: bool) -> None:
         """Record the problem, and keep its cause for the error message in case the system does not start."""
         when = " before it answered init" if was_starting else ""
-        why = f"ended{when} ({_status_text(status)}){self._stderr_summary(name)}"
+        stderr = self._read_stderr(name)
+        why = stderr.explain(f"ended{when} ({_status_text(status)})")
         self._journal.event(Died, node=name, status=status, why=why)
 
-        user_error = self._exit_reason(name, USER_ERROR_PREFIX)
-        cause = f"{USER_ERROR_PREFIX}{user_error}" if user_error else _status_text(status)
+        cause = f"{USER_ERROR_PREFIX}{stderr.user_error}" if stderr.user_error else _status_text(status)
         if was_starting:
             step = "it was ready" if self._config.is_service else "answering init"
-            self.not_ready[name] = f"ended before {step} ({cause})"
+            self.start_failures[name] = f"ended before {step} ({cause})"
         elif not self._config.restarts_after_exit:
-            self.not_ready[name] = f"ended before all nodes were ready ({cause})"
+            self.start_failures[name] = f"ended before all nodes were ready ({cause})"
 
     def _record_unexpected_exit(self, member: Member, status: int) -> None:
         """Record an exit with its likely cause. Raises RunError if the node refused to run."""
         name = member.name
+        stderr = self._read_stderr(name)
         self._journal.event(
             Exited,
             node=name,
@@ -416,11 +427,11 @@ class Members:
             status=status,
             expected=False,
             was_starting=member.state == "starting",
-            error=self._runtime.stderr_excerpt(name).cause,
-            bug=self._exit_reason(name, BUG_PREFIX) or None,
+            error=stderr.excerpt.cause,
+            bug=stderr.bug,
         )
-        if refusal := self._exit_reason(name, REFUSAL_PREFIX):
-            raise RunError(f"{name} ended: {refusal}")
+        if stderr.refusal:
+            raise RunError(f"{name} ended: {stderr.refusal}")
 
     def _mark_down(self, member: Member) -> None:
         member.state = "down"
@@ -428,11 +439,11 @@ class Members:
         self._leaders.discard(member.name)
 
     def _schedule_restart(self, member: Member) -> None:
-        member.pending_restart = partial(self.start, member.name)
+        member.pending_restart = PendingRestart()
         at_ns = max(self._runtime.now_ns(), member.started_ns + MIN_RESTART_INTERVAL_NS)
-        self._runtime.call_at(at_ns, partial(self._restart_after_servers, member))
+        self._runtime.call_at(at_ns, partial(self._restart_once_servers_are_up, member))
 
-    def _restart_after_servers(self, member: Member) -> None:
+    def _restart_once_servers_are_up(self, member: Member) -> None:
         """Restart a program once no database or broker is starting.
 
         Many programs exit at once if their server is not there. Restarting them again and again would take the CPU from
@@ -440,7 +451,7 @@ class Members:
         """
         if any(self.by_name[server].state == "starting" for server in self._config.server_nodes):
             at_ns = self._runtime.now_ns() + MIN_RESTART_INTERVAL_NS
-            self._runtime.call_at(at_ns, partial(self._restart_after_servers, member))
+            self._runtime.call_at(at_ns, partial(self._restart_once_servers_are_up, member))
         else:
             self._restart_if_pending(member)
 
@@ -449,28 +460,11 @@ class Members:
         restart = member.pending_restart
         member.pending_restart = None
         if restart is not None and member.state == "down":
-            restart()
+            self.start(member.name, lost_syncs=restart.lost_syncs, wipe=restart.wipe)
 
-    def _exit_reason(self, name: str, prefix: str) -> str:
-        """Return the rest of the node's last stderr line if it starts with `prefix`, and otherwise "".
-
-        Patterns and adapters use such prefixes to say why they exit: a bug in chaosctl, an error in the user's code, or
-        a refusal to run.
-        """
-        if self.is_external and not self._config.is_service:
-            return ""  # The user's command could print any prefix.
-        last_line = self._runtime.stderr_excerpt(name).last
-        return last_line.removeprefix(prefix) if last_line.startswith(prefix) else ""
-
-    def _stderr_summary(self, name: str) -> str:
-        """Return a clause that quotes the first and last stderr line, or "" if there is no output."""
-        if bug := self._exit_reason(name, BUG_PREFIX):
-            return f" by a bug in chaosctl: {bug}"
-        stderr = self._runtime.stderr_excerpt(name)
-        if not stderr.first:
-            return ""
-        ending = f" and ends with {stderr.last!r}" if stderr.last != stderr.first else ""
-        return f"; its stderr begins with {stderr.first!r}{ending}"
+    def _read_stderr(self, name: str) -> NodeStderr:
+        runs_chaosctl = not self.is_external or self._config.is_service
+        return NodeStderr(self._runtime.stderr_excerpt(name), runs_chaosctl)
 
 
 def _status_text(status: int) -> str:

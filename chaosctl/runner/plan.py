@@ -1,21 +1,19 @@
 """A `Plan` is an experiment resolved for one run: with its seed, pattern, role placement, workload and defaults.
 
 The experiment holds what the file says. Defaults that depend on the pattern or the network are derived here, so that
-the runner, the checks and the reports use the same values. Times are in seconds unless a name ends in `_ns`.
+the runner, the checks and the reports use the same values.
 
 The system under test is a *pattern* (an algorithm written for chaosctl), the user's command, or one or more services.
 Several properties give the lengths of a run's phases:
 
     | workload with faults | workload without faults | no requests | final reads of the data |
-      experiment.duration    grace                     settle
+      experiment.duration    grace_s                   settle_s
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, NamedTuple
-
-from msgspec.structs import asdict
 
 from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.experiment.fault_validation import POWER_CUT
@@ -24,22 +22,21 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import NodesByRole, find_serving_nodes, place_roles
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.faults.targets import target_names
-from chaosctl.history.recording import RunInfo
-from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
+from chaosctl.node.pattern import Backend, BrokerSync, Pattern, server_of
 from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
-from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.units import to_ns
 from chaosctl.user_code import is_user_file
 from chaosctl.verdict.machine import SCRIPT_ORDER_KEY
 from chaosctl.workloads.application import ApplicationWorkload
 from chaosctl.workloads.workload import Workload
 
-MAX_SCRIPT_DELAY_S = 0.005
+MAX_SCRIPT_STALL_S = 0.005
 """The longest stall of a process that a scripted workload tolerates. A longer one could reorder its messages."""
 
 DEFAULT_GRACE_S = 2.0
 """The default `grace` for any system other than a pattern, whose recovery time chaosctl does not know."""
 
-RECOVERY_TIMEOUT_S = 30.0
+DEFAULT_RECOVERY_TIMEOUT_S = 30.0
 """The default `recovery_timeout` for the user's nodes."""
 
 RECOVERY_MARGIN = 3
@@ -47,18 +44,6 @@ RECOVERY_MARGIN = 3
 
 MIN_RECOVERY_TRIES = 8
 """The default `recovery_timeout` spans at least this many client timeouts."""
-
-MAX_EVENTS_PER_LINK = 3_000
-"""Simulated events per second that a link between two nodes may cause: three messages per millisecond."""
-
-MAX_EVENTS_PER_REQUEST = 50
-"""Simulated events per node that a request may cause; the patterns need up to 15."""
-
-MIN_ANSWER_TIME_S = 0.005
-"""A workload without a `rate` sends each request after the last answer. We assume that this takes at least so long."""
-
-MAX_EVENTS_PER_S = NS_PER_S
-"""The virtual clock cannot count more than one event per nanosecond."""
 
 NEVER_NS = 2**62
 """A time that no run reaches."""
@@ -106,29 +91,28 @@ class Plan:
         return LEADER_EVENTS if has_leader else (None, None)
 
     @property
-    def servers(self) -> dict[str, Backend]:
-        """Which nodes have a database server of their own, and of which kind."""
+    def databases(self) -> dict[str, Backend]:
+        """The kind of database server of each node that has one."""
         return self.pattern.servers(self.experiment.system.options, self.placement) if self.pattern else {}
 
     @property
-    def broker(self) -> BrokerSync | None:
+    def broker_sync(self) -> BrokerSync | None:
         """The sync policy of the message broker, or None without a broker."""
         return self.pattern.broker(self.experiment.system.options) if self.pattern else None
 
     @property
     def server_kinds(self) -> list[str]:
         """The kinds of backend servers that the run starts."""
-        kinds: set[str] = set(self.servers.values())
-        if self.broker:
+        kinds: set[str] = set(self.databases.values())
+        if self.broker_sync:
             kinds.add("redis")
         return sorted(kinds)
 
     @property
-    def small_disks(self) -> frozenset[str]:
-        """The servers whose disks a fault will fill."""
+    def servers_with_disk_faults(self) -> frozenset[str]:
         disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
         targets = {name for fault in disk_faults for name in target_names(fault.target)}
-        return frozenset(server_of(node) for node in self.servers) & targets
+        return frozenset(server_of(node) for node in self.databases) & targets
 
     @property
     def loses_power(self) -> bool:
@@ -147,40 +131,35 @@ class Plan:
         return NEVER_NS if self.experiment.stepwise else to_ns(self.experiment.duration)
 
     @property
-    def grace(self) -> float:
-        """Seconds for which the workload continues after the last fault."""
+    def grace_s(self) -> float:
+        """How long the workload continues after the last fault."""
         if self.experiment.grace is not None:
             return self.experiment.grace
-        return self.recovery_s or DEFAULT_GRACE_S
+        return self.pattern_recovery_s or DEFAULT_GRACE_S
 
     @property
-    def recovery_timeout(self) -> float:
-        """Seconds that chaosctl waits at most for the system to recover."""
+    def recovery_timeout_s(self) -> float:
+        """How long chaosctl waits at most for the system to recover."""
         if self.experiment.recovery_timeout is not None:
             return self.experiment.recovery_timeout
         # An attempt that gets no answer takes a whole client timeout, so leave time for several attempts.
-        default_s = RECOVERY_MARGIN * self.recovery_s if self.pattern else RECOVERY_TIMEOUT_S
+        default_s = RECOVERY_MARGIN * self.pattern_recovery_s if self.pattern else DEFAULT_RECOVERY_TIMEOUT_S
         return max(default_s, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
 
     @property
-    def recovery_s(self) -> float:
+    def pattern_recovery_s(self) -> float:
         """How long a pattern may need to recover from its last fault. Unknown for other systems, and therefore 0."""
-        return self.pattern.grace + self.extra_recovery_s if self.pattern else 0.0
+        return self.pattern.grace + self.timeouts.extra_recovery_s if self.pattern else 0.0
 
     @property
-    def extra_recovery_s(self) -> float:
-        """Recovery time added by long timeouts, a slow network or slow disks."""
-        return self.timeouts.extra_recovery_s
-
-    @property
-    def settle(self) -> float:
-        """Idle seconds between the grace period and the final reads."""
+    def settle_s(self) -> float:
+        """The idle time between the grace period and the final reads."""
         if self.experiment.settle is not None:
             return self.experiment.settle
-        return self._pattern_settle_s if self.pattern else self.workload.settle
+        return self.pattern_settle_s if self.pattern else self.workload.settle
 
     @property
-    def _pattern_settle_s(self) -> float:
+    def pattern_settle_s(self) -> float:
         """How long the pattern needs to finish its background work; 0 if it has none."""
         if self.pattern is None:
             return 0.0
@@ -189,7 +168,7 @@ class Plan:
             # The user's own pattern does not say how long it needs. It may replicate in the background, and then its
             # last writes would look lost without a wait. So we take the longer of the two times that we know.
             settle_s = max(self.pattern.grace, self.workload.settle)
-        return settle_s + self.extra_recovery_s if settle_s else 0.0
+        return settle_s + self.timeouts.extra_recovery_s if settle_s else 0.0
 
     # How fast the machine must be.
 
@@ -206,19 +185,21 @@ class Plan:
             # An external program has timeouts that the file does not show, so we assume a typical one.
             assumed_s = self.system_class.failure_timeout_s if self.system_class else DEFAULT_FAILURE_TIMEOUT_S
             return min([*timeouts, TimeLimit(assumed_s, "")])
-        timeouts += [TimeLimit(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
-        return min(wait for wait in timeouts if wait.seconds > 0)
+        timeouts += [
+            TimeLimit(length, f"system.options.{name}") for name, length in self.timeouts.seconds_by_option.items()
+        ]
+        return min(timeout for timeout in timeouts if timeout.seconds > 0)
 
     @property
-    def shortest_delay(self) -> TimeLimit:
-        """The shortest stall of a process that can change the outcome."""
+    def max_harmless_stall(self) -> TimeLimit:
+        """How long a process may lack a CPU before that can change the outcome."""
         if self.can_run_slower and self.experiment.workload.script:
-            return min(self.shortest_timeout, TimeLimit(MAX_SCRIPT_DELAY_S, SCRIPT_ORDER_KEY))
+            return min(self.shortest_timeout, TimeLimit(MAX_SCRIPT_STALL_S, SCRIPT_ORDER_KEY))
         return self.shortest_timeout
 
     @property
-    def latency(self) -> float:
-        """The mean latency of links in seconds; at least 1 ms, which timers on real processes need."""
+    def latency_s(self) -> float:
+        """The mean latency of links; at least 1 ms, which timers on real processes need."""
         return typical_s(self.experiment.network.latency)
 
     @property
@@ -226,88 +207,14 @@ class Plan:
         """Whether slow motion is possible. External programs always keep real time."""
         return self.pattern is not None and not self.server_kinds
 
-    @property
-    def events_per_s(self) -> int:
-        """The mean event rate above which a simulation counts as a runaway and is stopped.
-
-        This is a generous upper bound: every node talks to every other at full speed, and takes part in every request.
-        """
-        workload = self.experiment.workload
-        requests_per_s = workload.rate
-        if requests_per_s is None:
-            requests_per_s = workload.client_count(len(self.serving_nodes)) / MIN_ANSWER_TIME_S
-        node_count = len(self.nodes)
-        events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST
-        return min(MAX_EVENTS_PER_S, round(node_count * events_per_node))
-
-    # Input for checks and metrics.
+    # The checks.
 
     @property
     def check_names(self) -> tuple[str, ...]:
-        return check_names(self.experiment, self.pattern)
-
-    def run_info(self, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> RunInfo:
-        """Return the facts that checks and metrics need, given when the faults and the grace period ended."""
-        system = self.experiment.system
-        workload = self.experiment.workload
-        network = self.experiment.network
-        pattern = self.pattern
-        election_quorum, decision_quorum = self._quorums()
-        options = self._options
-        leader_event, stepped_down_event = self.leader_events
-        return RunInfo(
-            experiment=self.experiment.name,
-            nodes=self.nodes,
-            pattern=system.pattern or "",
-            placement=self.placement,
-            options=asdict(options) if options else dict(system.options),
-            workload=_workload_kind(self.experiment, pattern),
-            workload_options=asdict(self.workload.options),
-            quorum=decision_quorum,
-            leader_event=leader_event,
-            stepped_down_event=stepped_down_event,
-            timeout=workload.timeout,
-            grace=self.grace,
-            settle_needed_ns=to_ns(self._pattern_settle_s),
-            load_end_ns=load_end_ns,
-            end_ns=end_ns,
-            server_nodes=tuple(system.servers()),
-            tolerates_exits=system.on_exit == "restart",
-            is_lossy=bool(network.loss) or any(link.loss for link in network.links),
-            is_service=system.has_services,
-            is_stepwise=self.experiment.stepwise,
-            promises=self.experiment.expect.promises,
-            election_messages=pattern.election_messages if pattern else (),
-            election_quorum=election_quorum,
-            members=self._quorum_members(),
-            lingers=options.minority_serving_s() if options else 0.0,
-            is_closed_loop=workload.rate is None and not workload.script,
-            states=dict(pattern.states) if pattern else {},
-            is_simulated=is_simulated,
-            recovery=self.recovery_s,
-            extra_recovery_s=self.extra_recovery_s,
-            short_timeouts=self.timeouts.too_short,
-            timeout_advice=self.timeouts.advice,
-        )
-
-    def _quorums(self) -> tuple[int | None, int | None]:
-        """Return the sizes of the election quorum and the decision quorum, if the pattern has them."""
-        if self.pattern is None or self._options is None or self.pattern.quorum is None:
-            return None, None
-        return self._options.quorums(self.pattern.quorum(len(self._quorum_members())))
-
-    def _quorum_members(self) -> tuple[str, ...]:
-        """Return the nodes that count towards a quorum."""
-        role = self.pattern.quorum_role if self.pattern else None
-        return self.placement[role] if role else self.nodes
-
-    @cached_property
-    def _options(self) -> Options | None:
-        """The pattern's options, defaults included; None for a user's command."""
-        return self.pattern.options(**self.timeouts.options) if self.pattern else None
+        return select_checks(self.experiment, self.pattern)
 
 
-def check_names(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
+def select_checks(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
     """Return the checks of a run without duplicates: those that the file names, and those that it gets anyway.
 
     A pattern always gets its own checks. Any other system gets "answers" and "progress" only if the file expects
@@ -339,7 +246,7 @@ def make_plan(
     placement = place_roles(experiment, pattern)
     serving_nodes = find_serving_nodes(experiment, pattern)
 
-    workload_class = load_workload(_workload_kind(experiment, pattern))
+    workload_class = load_workload(workload_kind(experiment, pattern))
     options = _inherited_options(experiment, pattern, workload_class) | experiment.workload.options
     workload = workload_class(workload_class.Options(**options), serving_nodes, placement)
     if isinstance(workload, ApplicationWorkload):
@@ -348,7 +255,8 @@ def make_plan(
     return Plan(experiment, seed, pattern, placement, serving_nodes, workload)
 
 
-def _workload_kind(experiment: Experiment, pattern: Pattern | None) -> str:
+def workload_kind(experiment: Experiment, pattern: Pattern | None) -> str:
+    """Return the name of the workload: the one in the file, or else the pattern's first."""
     default = pattern.workloads[0] if pattern and pattern.workloads else ""
     return experiment.workload.kind or default
 

@@ -75,7 +75,7 @@ class Queries:
             return QueryResult(error=f"{service} is down.")
 
         node = listening[0]
-        file = Path(self._members.directory(node)).with_name(f"query-{next(self._file_numbers)}.json")
+        file = self._members.data_directory(node).with_name(f"query-{next(self._file_numbers)}.json")
         (source,) = query.sources().values()
         self._members.send_control(node, QueryRequest(source, query.answer, str(file)))
         await self._clock.wait_while(

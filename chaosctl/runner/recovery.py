@@ -62,7 +62,7 @@ class Recovery(msgspec.Struct, frozen=True):
 
         def silent_routes() -> list[Route]:
             routes = (route for route in self.health.unproven_routes() if route.kind not in self.workload.held_back)
-            return [route for route in routes if self.health.routes[route].answers < MIN_ANSWERS]
+            return [route for route in routes if self.health.routes[route].answer_count < MIN_ANSWERS]
 
         return await self._probe(silent_routes, timeout_ns, may_write=True)
 
@@ -87,7 +87,7 @@ class Recovery(msgspec.Struct, frozen=True):
             answers_before = self.clients.tally.final_answers
             self.clients.send_final_reads([self._redirect_to_leader(read) for read in pending])
             await self.finish_round(next(pauses))
-            pending = self.clients.unanswered_final_reads
+            pending = self.clients.final_reads.unanswered
             if self.clients.tally.final_answers > answers_before:
                 deadline_ns = self.now_ns() + timeout_ns
                 pauses = _backoff()
@@ -116,7 +116,7 @@ class Recovery(msgspec.Struct, frozen=True):
         pending = find_pending()
         while pending and self.now_ns() < deadline_ns:
             # If the leader has changed, only a probe through another node can find the new one.
-            routes = list(dict.fromkeys([*pending, *self.health.successors(pending)]))
+            routes = list(dict.fromkeys([*pending, *self.health.routes_to_new_leader(pending)]))
             self.random.shuffle(routes)
             if may_write and next(is_solo_round):
                 routes = routes[:1]
@@ -129,8 +129,7 @@ class Recovery(msgspec.Struct, frozen=True):
 
     def _send_probe(self, route: Route, *, may_write: bool) -> None:
         """Draw operations from the workload until one fits the route, and send it. See also `OTHER_PROBE_SHARE`."""
-        is_refused = self.health.is_only_refused(route.kind)
-        if may_write and is_refused and self.random.random() < OTHER_PROBE_SHARE:
+        if may_write and self.health.must_succeed_again(route.kind) and self.random.random() < OTHER_PROBE_SHARE:
             draws = 1  # Take the first operation, whatever its kind.
         else:
             draws = MAX_DRAWS
@@ -142,7 +141,7 @@ class Recovery(msgspec.Struct, frozen=True):
                 return
             is_on_route = Route(probe.node or route.node, self.workload.kind_of(probe)) == route
             if is_on_route or (may_write and draw == draws):  # The last draw is sent whatever its kind.
-                self.clients.probe(probe, route.node)
+                self.clients.send_probe(probe, route.node)
                 return
             # The workload expects an outcome for each operation that it produces, so tell it that this one failed.
             self.workload.observe(probe, Outcome("fail", error=[NOT_SENT]))
@@ -156,7 +155,7 @@ class Recovery(msgspec.Struct, frozen=True):
         return replace(read, node=leader or read.node)
 
     def _fails_permanently(self, read: Invocation) -> bool:
-        return self.health.routes[self._route_of(read)].error in PERMANENT_ERRORS
+        return self.health.routes[self._route_of(read)].error_name in PERMANENT_ERRORS
 
     def _describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
         failures = [self.health.describe_failure(route) for route in sorted(routes)]

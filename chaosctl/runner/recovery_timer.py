@@ -30,7 +30,7 @@ class RecoveryTimer:
 
     async def run(self, wait: Wait) -> bool:
         """Call `wait`, and return whether the system recovered."""
-        if self._members.is_any_gone():
+        if self._members.has_lost_node:
             self._has_given_up = True
         if self._has_given_up:
             # One of the waits sends the last reads, which show what data was kept. It sends them once even now.
@@ -47,4 +47,4 @@ class RecoveryTimer:
         waited_ns = self._journal.now_ns() - since_ns
         if waited_ns >= MIN_REPORTED_WAIT_NS:
             self._journal.event(RecoveredLate, waited_ns=waited_ns)
-        return not self._members.is_any_gone()
+        return not self._members.has_lost_node

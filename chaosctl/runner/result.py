@@ -10,6 +10,7 @@ from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.recording import Recording
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.run_info import describe_run
 
 
 class RunResult(msgspec.Struct, frozen=True):
@@ -60,7 +61,7 @@ class RunStatus(msgspec.Struct):
 
 def make_recording(plan: Plan, recorder: Recorder, status: RunStatus, *, is_simulated: bool) -> Recording:
     """Return the input of checks and metrics: the recorded rows, together with the facts of the plan."""
-    info = plan.run_info(status.load_end_ns, status.end_ns, is_simulated=is_simulated)
+    info = describe_run(plan, status.load_end_ns, status.end_ns, is_simulated=is_simulated)
     recording = recorder.recording(info)
     recording.complete = status.complete
     return recording

@@ -1,18 +1,18 @@
 """Carries each message from its sender, through the network model, to a node, a client or a Maelstrom service.
 
-All messages of both runtimes pass through here, so partitions, delays, triggers and the message log have one
-implementation. The link is chosen by the process that wrote the line, not by `src`, since nodes may forward messages.
+All messages of both runtimes pass through here, so partitions, delays and the message log have one implementation. For
+example, n1 writes a line for n2:
 
-    route_node_line, route_request -> _send -> Network.route -> _dispatch -> (latency) -> _arrive -> _deliver
+1. `route_node_line` decodes as much of the line as routing needs.
+2. `_send` logs the message, and shows it to the listener, since a fault may be waiting for just this message.
+3. The `Network` decides to drop, hold, delay or duplicate it, and `_carry_out` does that.
+4. After the latency, `_arrive` writes the line to the stdin of n2, unless the link was cut in the meantime.
 
-A *trigger* makes a fault or a scripted operation wait for a certain message. An *adapter* is a node that stands in for
-a real service and translates messages for it. An *application* consists of several services; only the messages of its
-clients pass through here, and a TCP proxy carries the others.
+The sender is the process that wrote the line, not its `src`, since nodes may forward messages.
 
 This is the hot path: bodies stay encoded, and the clock is normally read once per message.
 """
 
-import re
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol
@@ -36,6 +36,17 @@ from chaosctl.network.effect import Effect
 from chaosctl.network.link import MessageInTransit
 from chaosctl.network.network import RESET, Delivery, Network
 from chaosctl.node.messages import RUNNER
+from chaosctl.runner.envelope import (
+    ENVELOPE_TEMPLATE,
+    MAX_JSON_DEPTH,
+    Envelope,
+    Header,
+    decode_envelope,
+    decode_header,
+    decode_object,
+    encode,
+    is_too_deep,
+)
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
@@ -51,39 +62,6 @@ DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-a
 MAX_QUOTED_BYTES = 200
 """How much of a malformed line is recorded."""
 
-MAX_JSON_DEPTH = 100
-"""Deeper nesting could overflow the stack of code that walks a message recursively."""
-
-_ENVELOPE_TEMPLATE = b'{"src":"%b","dest":"%b","body":%b}'
-"""An envelope around a body that is already encoded."""
-
-_BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|(?P<open>[\[{])|(?P<close>[\]}])')
-"""Also matches whole strings, so that the brackets in them are skipped."""
-
-
-class Envelope(msgspec.Struct, gc=False):
-    """Maelstrom's envelope. Unknown keys are ignored."""
-
-    src: str
-    dest: str
-    body: msgspec.Raw
-    service_ns: int | None = None
-    """In the answer of an adapter: how long it waited for its service."""
-
-
-class Header(msgspec.Struct, gc=False):
-    """The fields of a body that routing needs."""
-
-    type: str = ""
-    msg_id: int | None = None
-    in_reply_to: int | None = None
-
-
-_decode_envelope = msgspec.json.Decoder(Envelope).decode
-_decode_header = msgspec.json.Decoder(Header).decode
-_decode_body = msgspec.json.Decoder(dict[str, Any]).decode
-_encode = msgspec.json.Encoder().encode
-
 
 class Listener(Protocol):
     """Observes the messages whose type is in `wanted_types`, and receives those addressed to the runner."""
@@ -98,7 +76,10 @@ class Listener(Protocol):
 
 
 class Router:
-    """Decodes, logs, routes and delivers messages."""
+    """Decodes, logs, routes and delivers messages.
+
+    With `has_adapters`, each node is a process of chaosctl that translates messages for a real service.
+    """
 
     # These two need the router themselves, so `connect` sets them.
     _clients: Clients
@@ -110,13 +91,16 @@ class Router:
         network: Network,
         members: Members,
         journal: Journal,
-        services: Mapping[str, Service],
+        maelstrom_services: Mapping[str, Service],
         *,
         has_adapters: bool,
     ) -> None:
         self.network = network
         self.traffic: Traffic | None = None
-        """Only for an application. It then logs sent messages, and shows them to the triggers."""
+        """Only for an application of several services, whose messages to each other a TCP proxy carries.
+
+        It then logs the messages of clients too, and shows them to the faults.
+        """
         self.message_count = 0
         """Messages sent so far, which is also the id of the latest."""
         self.longest_silence_ns = 0
@@ -124,10 +108,10 @@ class Router:
         self._runtime = runtime
         self._members = members
         self._journal = journal
-        self._services = services
-        self._has_adapters = has_adapters  # Only adapters are part of chaosctl, so only their `service_ns` is trusted.
+        self._maelstrom_services = maelstrom_services
+        self._has_adapters = has_adapters
         self._nodes = members.by_name
-        self._is_logged = journal.recorder.messages_wanted
+        self._logs_messages = journal.recorder.messages_wanted
         self._held_lines: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
         self._last_sent_ns: dict[str, int] = {}
 
@@ -140,32 +124,34 @@ class Router:
 
     def route_node_line(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
-        if self._members.is_external and _is_too_deep(line):
-            self._report_line(node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
+        if self._members.is_external and is_too_deep(line):
+            self._report_bad_line(
+                node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep"
+            )
             return
         try:
-            envelope = _decode_envelope(line)
+            envelope = decode_envelope(line)
         except msgspec.MsgspecError as error:
-            self._report_line(node, MalformedLine, line, str(error))
+            self._report_bad_line(node, MalformedLine, line, str(error))
             return
         if envelope.dest == RUNNER:
             self._listener.saw_report(node, envelope.body)
             return
         try:
-            header = _decode_header(envelope.body)
+            header = decode_header(envelope.body)
         except msgspec.MsgspecError as error:
             # A JSON object for a client is an answer with a bad field. Anything else is not a message at all.
             is_answer = self._is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
-            self._report_line(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
+            self._report_bad_line(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
             return
         if envelope.src != node:
             self._report_wrong_source(node, envelope.src, line)
-        self._route(node, envelope, header, line)
+        self._route_by_destination(node, envelope, header, line)
 
     def report_garbled_output(self, node: str, problem: OutputProblem, line: bytes) -> None:
         """Record output that was not a complete line."""
-        kind = LineTooLong if problem == "line-too-long" else UnfinishedLine
-        self._report_line(node, kind, line, "the line is incomplete")
+        event_type = LineTooLong if problem == "line-too-long" else UnfinishedLine
+        self._report_bad_line(node, event_type, line, "the line is incomplete")
 
     def route_request(self, client: str, dest: str, body: dict[str, Any]) -> None:
         """Route a client's request."""
@@ -174,9 +160,9 @@ class Router:
     def remove_effect(self, effect: Effect) -> None:
         """Remove an effect from the network, and send the messages that it held back."""
         for message, delivery in self.network.remove_effect(effect, self._runtime.now_ns()):
-            self._dispatch(message, delivery, self._held_lines.pop(message.id), self._runtime.now_ns())
+            self._carry_out(message, delivery, self._held_lines.pop(message.id), self._runtime.now_ns())
 
-    def next_id(self) -> int:
+    def new_message_id(self) -> int:
         """Count a message that the TCP proxy carries, and return its id."""
         self.message_count += 1
         return self.message_count
@@ -190,9 +176,9 @@ class Router:
 
     # From the sender into the network.
 
-    def _route(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
+    def _route_by_destination(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Pass a node's message to the network, or to `Members` if it answers init."""
-        if envelope.dest in self._nodes or envelope.dest in self._services:
+        if envelope.dest in self._nodes or envelope.dest in self._maelstrom_services:
             if self._members.is_external:
                 self._update_longest_silence(node)
             self._send(node, envelope, header, line)
@@ -200,11 +186,12 @@ class Router:
             self._members.saw_init_reply(node, header.type, header.in_reply_to)
             self._clients.node_restarted(node)
         elif self._is_client(envelope.dest):
+            # Only adapters are part of chaosctl, so only their `service_ns` is trusted.
             if self._has_adapters and envelope.service_ns is not None:
                 self._clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
             self._send(node, envelope, header, line)
         else:
-            self._report_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
+            self._report_bad_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
 
     def _is_client(self, name: str) -> bool:
         return self._clients.find_client(name) is not None
@@ -215,25 +202,25 @@ class Router:
         self._last_sent_ns[node] = now_ns
 
     def _encode_and_send(self, src: str, dest: str, header: Header, body: dict[str, Any]) -> None:
-        raw = _encode(body)
-        line = _ENVELOPE_TEMPLATE % (src.encode(), dest.encode(), raw)
-        self._send(src, Envelope(src, dest, msgspec.Raw(raw)), header, line)
+        encoded_body = encode(body)
+        line = ENVELOPE_TEMPLATE % (src.encode(), dest.encode(), encoded_body)
+        self._send(src, Envelope(src, dest, msgspec.Raw(encoded_body)), header, line)
 
-    def _send(self, process: str, envelope: Envelope, header: Header, line: bytes) -> None:
-        """Log a message, show it to the triggers, and let the network decide what becomes of it."""
+    def _send(self, sender: str, envelope: Envelope, header: Header, line: bytes) -> None:
+        """Log a message, show it to the listener, and let the network decide what becomes of it."""
         self.message_count += 1
         now_ns = self._runtime.now_ns()
-        message = MessageInTransit(self.message_count, process, envelope.dest, header.type, len(line))
+        message = MessageInTransit(self.message_count, sender, envelope.dest, header.type, len(line))
         if self.traffic is not None:
             self.traffic.saw_client_message(message, envelope.body)
             self._route_for_application(message, header, line)
             return
-        if self._is_logged:
+        if self._logs_messages:
             self._log_sent(message, envelope, header, now_ns)
         if header.type in self._listener.wanted_types:
-            self._listener.saw_message(process, envelope.dest, header.type)
+            self._listener.saw_message(sender, envelope.dest, header.type)
             now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
-        self._dispatch(message, self.network.route(message, now_ns), line, now_ns)
+        self._carry_out(message, self.network.route(message, now_ns), line, now_ns)
 
     def _route_for_application(self, message: MessageInTransit, header: Header, line: bytes) -> None:
         """Route a request to an application, or its answer.
@@ -243,7 +230,7 @@ class Router:
         """
         now_ns = self._runtime.now_ns()
         delivery = self.network.route(message, now_ns)
-        self._dispatch(message, delivery, line, now_ns)
+        self._carry_out(message, delivery, line, now_ns)
         if delivery.dropped == RESET:
             if self._is_client(message.dest):
                 client, msg_id = message.dest, header.in_reply_to
@@ -251,7 +238,7 @@ class Router:
                 client, msg_id = message.source, header.msg_id
             self._runtime.call_at(now_ns, partial(self._clients.connection_broke, client, msg_id))
 
-    def _dispatch(self, message: MessageInTransit, delivery: Delivery, line: bytes, now_ns: int) -> None:
+    def _carry_out(self, message: MessageInTransit, delivery: Delivery, line: bytes, now_ns: int) -> None:
         """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
         if delivery.held:
             self._held_lines[message.id] = line
@@ -260,7 +247,7 @@ class Router:
             self._log_dropped(message, delivery.dropped, list(delivery.faults))
             return
         if delivery.body_changes:
-            line = _apply_changes(line, delivery)
+            line = _alter_body(line, delivery)
         for due_ns in delivery.deliver_at:
             if due_ns <= now_ns:
                 self._arrive(message, line, delivery, now_ns)
@@ -273,16 +260,16 @@ class Router:
     def _arrive(self, message: MessageInTransit, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
         """Deliver a message that is due, unless its link was cut while it was in transit."""
         now_ns = self._runtime.now_ns() if now_ns is None else now_ns
-        occurrence = self.network.blocking_fault(message)
-        if occurrence is not None:
-            self._log_dropped(message, "cut", [occurrence])
+        blocking_fault = self.network.blocking_fault(message)
+        if blocking_fault is not None:
+            self._log_dropped(message, "cut", [blocking_fault])
             return
         drop_reason = self._deliver(message, line)
         if drop_reason:
             self._log_dropped(message, drop_reason, list(delivery.faults))
             if drop_reason == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
                 self._refuse_connection(message.source, line)
-        elif self._is_logged:
+        elif self._logs_messages:
             self._log_delivered(message, delivery, now_ns)
 
     def _deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
@@ -291,8 +278,8 @@ class Router:
             if self._has_adapters:
                 self._clients.adapter_received(message.source)
             return self._deliver_to_node(message.dest, line)
-        if message.dest in self._services:
-            return self._deliver_to_service(message, line)
+        if message.dest in self._maelstrom_services:
+            return self._deliver_to_maelstrom_service(message, line)
         return self._deliver_to_client(message, line)
 
     def _deliver_to_node(self, node: str, line: bytes) -> DropReason | None:
@@ -308,30 +295,30 @@ class Router:
         node = message.source
         client = message.dest
         try:
-            envelope = _decode_envelope(line)
+            envelope = decode_envelope(line)
             if self._clients.receive(client, bytes(envelope.body)):
                 return None
-            if self._clients.may_have_sent(client, _decode_header(envelope.body).in_reply_to):
+            if self._clients.may_have_sent(client, decode_header(envelope.body).in_reply_to):
                 return "late"
-            self._report_line(node, NeverAsked, line, f"{client} sent no request with this msg_id")
+            self._report_bad_line(node, NeverAsked, line, f"{client} sent no request with this msg_id")
             return "never-asked"
         except msgspec.MsgspecError as error:
-            self._report_line(node, MalformedAnswer, line, str(error))
+            self._report_bad_line(node, MalformedAnswer, line, str(error))
             return "malformed"
 
-    def _deliver_to_service(self, message: MessageInTransit, line: bytes) -> DropReason | None:
+    def _deliver_to_maelstrom_service(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         """Let a Maelstrom service answer a request. Its reply crosses the network too."""
         service = message.dest
-        envelope = _decode_envelope(line)
+        envelope = decode_envelope(line)
         if self.home(envelope.src) is None:
             return "nobody-asked"  # `src` names no node or client, so the reply would have nowhere to go.
         try:
-            request = _decode_body(envelope.body)
+            request = decode_object(envelope.body)
         except msgspec.MsgspecError as error:
-            self._report_line(message.source, MalformedLine, line, str(error))
+            self._report_bad_line(message.source, MalformedLine, line, str(error))
             return "malformed"
         msg_id = request.get("msg_id")
-        reply = self._services[service].answer(envelope.src, request)
+        reply = self._maelstrom_services[service].answer(envelope.src, request)
         if msg_id is not None:
             reply = reply | {"in_reply_to": msg_id}
         header = Header(type=str(reply["type"]), in_reply_to=msg_id if isinstance(msg_id, int) else None)
@@ -341,7 +328,7 @@ class Router:
     def _refuse_connection(self, sender: str, line: bytes) -> None:
         """If a client sent this line, let it know that its node is down."""
         if self._is_client(sender):
-            self._clients.request_found_node_down(sender, _decode_header(_decode_envelope(line).body).msg_id)
+            self._clients.request_found_node_down(sender, decode_header(decode_envelope(line).body).msg_id)
 
     # Recording.
 
@@ -365,28 +352,28 @@ class Router:
         self._journal.message(MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults)))
 
     def _log_dropped(self, message: MessageInTransit, why: str, faults: list[int]) -> None:
-        if not self._is_logged:
+        if not self._logs_messages:
             return
         row = MessageRow(time=self._journal.now_ns(), id=message.id, status="dropped", why=why, faults=faults)
         self._journal.message(row)
 
     def _report_wrong_source(self, node: str, name: str, line: bytes) -> None:
         """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
-        if self.home(name) is None and name not in self._services:
-            self._report_line(node, UnknownSource, line, f"there is no node or client {name!r}")
+        if self.home(name) is None and name not in self._maelstrom_services:
+            self._report_bad_line(node, UnknownSource, line, f"there is no node or client {name!r}")
         elif self._members.is_external:
-            self._report_line(
+            self._report_bad_line(
                 node, ForeignSource, line, f"src is {name}. This is correct only if the node forwards a message"
             )
 
-    def _report_line(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
+    def _report_bad_line(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
         excerpt = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
         self._journal.event(problem, node=node, line=excerpt, why=why)
 
 
-def _apply_changes(line: bytes, delivery: Delivery) -> bytes:
+def _alter_body(line: bytes, delivery: Delivery) -> bytes:
     """Return the line as faults have altered it, and note in `delivery` each fault that changed it."""
-    envelope = _decode_body(line)
+    envelope = decode_object(line)
     for effect in delivery.body_changes:
         assert effect.change is not None, "the network chose those that change messages"
         body = effect.change(dict(envelope["body"]))
@@ -394,19 +381,4 @@ def _apply_changes(line: bytes, delivery: Delivery) -> bytes:
             envelope["body"] = body
             effect.affected_count += 1
             delivery.faults = (*delivery.faults, effect.occurrence)
-    return _encode(envelope)
-
-
-def _is_too_deep(line: bytes) -> bool:
-    """Return whether JSON is nested deeper than `MAX_JSON_DEPTH`, without decoding it."""
-    if line.count(b"[") + line.count(b"{") <= MAX_JSON_DEPTH:
-        return False  # Almost every line ends here, without the slower scan.
-    depth = 0
-    for bracket in _BRACKET.finditer(line):
-        if bracket["open"]:
-            depth += 1
-        elif bracket["close"]:
-            depth -= 1
-        if depth > MAX_JSON_DEPTH:
-            return True
-    return False
+    return encode(envelope)

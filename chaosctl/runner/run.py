@@ -31,9 +31,13 @@ Watcher = Callable[[Conductor], Awaitable[None]]
 
 
 def run_on_processes(
-    plan: Plan, results: Path, watch: Watcher | None = None, slowdown: float = 1.0, search: Search = Trials.run_file
+    plan: Plan,
+    results_folder: Path,
+    watch: Watcher | None = None,
+    slowdown: float = 1.0,
+    search: Search = Trials.run_file,
 ) -> RunResult:
-    """Run a plan on real processes, and write it to a new folder below `results`.
+    """Run a plan on real processes, and write it to a new folder below `results_folder`.
 
     One second of run time takes `slowdown` real seconds. If the plan has trials, which are faults that each hit one
     request, `search` chooses them. Raises MissingRequirement if this machine lacks a program or a permission, and
@@ -41,7 +45,7 @@ def run_on_processes(
     """
     plan.experiment.code.activate()
     check_machine(plan)
-    folder = RunFolder(plan, results, "processes", slowdown)
+    folder = RunFolder.create(plan, results_folder, "processes", slowdown)
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
     with folder.saving_on_error(recorder, status):
@@ -50,20 +54,20 @@ def run_on_processes(
 
 
 def run_in_simulation(
-    plan: Plan, results: Path | None, *, messages_wanted: bool = True, recorder: Recorder | None = None
+    plan: Plan, results_folder: Path | None, *, messages_wanted: bool = True, recorder: Recorder | None = None
 ) -> RunResult:
-    """Simulate a plan, and write it to a new folder below `results`.
+    """Simulate a plan, and write it to a new folder below `results_folder`.
 
-    If `results` is None, the run stays in memory, and the caller may supply the `recorder`. Without
+    If `results_folder` is None, the run stays in memory, and the caller may supply the `recorder`. Without
     `messages_wanted`, a new recorder leaves out the message log.
     """
     status = RunStatus()
-    if results is None:
+    if results_folder is None:
         recorder = recorder or Recorder.in_memory(messages_wanted=messages_wanted)
         host_simulation_in_memory(conduct, plan, recorder, status)
         return _conclude(plan, None, recorder, status)
 
-    folder = RunFolder(plan, results, "simulation")
+    folder = RunFolder.create(plan, results_folder, "simulation")
     recorder = Recorder.to_folder(folder.path, messages_wanted=messages_wanted)
     with folder.saving_on_error(recorder, status):
         host_recorded_simulation(conduct, plan, recorder, status)

@@ -1,15 +1,17 @@
-"""Creates the folder of a run and writes its experiment, run.json, metrics and verdict.
+"""Creates the folder of a run, and writes everything in it except the logs, which the `Recorder` writes.
 
-The `Recorder` writes the logs. `history/folder.py` defines the layout.
+The folder is readable however the run ends. run.json exists from the start, marked incomplete, and is written again at
+the end or after an error. The metrics and the verdict come last. `history/folder.py` defines the layout.
 """
 
 import platform
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Literal
+from typing import Literal, Self
 
 import msgspec
 import trio
@@ -19,13 +21,14 @@ from chaosctl.error_messages import cannot_write, converting_errors
 from chaosctl.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.service import transport_of
-from chaosctl.history import folder
+from chaosctl.history import folder as layout
 from chaosctl.history.event_types.runner import Died, NoInitOk
 from chaosctl.history.findings import VerdictDocument
 from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunStatus
+from chaosctl.runner.run_info import describe_run
 from chaosctl.runner.source import source_digest
 from chaosctl.runner.trust import trust
 from chaosctl.text import printable
@@ -35,34 +38,47 @@ MAX_STDERR_LINES = 5
 
 MAX_STDERR_LINE_CHARS = 300
 
+RuntimeName = Literal["processes", "simulation"]
 
+
+@dataclass(frozen=True)
 class RunFolder:
-    """A new folder below `results`. Raises RunError if it cannot be written.
+    """The folder of one run, made by `create`."""
 
-    run.json exists from the start, marked incomplete, so even a killed run can be read.
-    """
+    path: Path
+    plan: Plan
+    runtime: RuntimeName
+    slowdown: float
+    tested_versions: dict[str, str]
+    """The version of the service and the digest of the user's code, if the run has them."""
 
-    def __init__(
-        self, plan: Plan, results: Path, runtime: Literal["processes", "simulation"], slowdown: float = 1.0
-    ) -> None:
-        self._plan = plan
-        self._runtime = runtime
-        self._slowdown = slowdown
-        self._tested_versions = {"system": plan.system_class.version()} if plan.system_class else {}
-        if code := plan.experiment.code:
-            self._tested_versions["your code"] = code.digest
-            trust(code)
-        self.is_simulated = runtime == "simulation"
+    @classmethod
+    def create(cls, plan: Plan, parent: Path, runtime: RuntimeName, slowdown: float = 1.0) -> Self:
+        """Create a new folder below `parent`. Raises RunError if it cannot be written.
 
-        started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        self.path = folder.create_run_folder(results, plan.experiment.name, plan.seed, started)
+        The folder names the user's Python files. We mark them as trusted, or `chaosctl check` would not load them.
+        """
+        experiment = plan.experiment
+        tested_versions = {"system": plan.system_class.version()} if plan.system_class else {}
+        if experiment.code:
+            tested_versions["your code"] = experiment.code.digest
+            trust(experiment.code)
+
+        started_at = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        path = layout.create_run_folder(parent, experiment.name, plan.seed, started_at)
+        run_folder = cls(path, plan, runtime, slowdown, tested_versions)
         try:
-            (self.path / folder.EXPERIMENT_FILE).write_text(dump(plan.experiment), encoding="utf-8")
+            (path / layout.EXPERIMENT_FILE).write_text(dump(experiment), encoding="utf-8")
             for node in plan.nodes:
-                Path(self.data_directory(node)).mkdir(parents=True)
+                Path(run_folder.data_directory(node)).mkdir(parents=True)
         except OSError as error:
-            raise cannot_write(self.path, error) from error
-        self.write_status(RunStatus())
+            raise cannot_write(path, error) from error
+        run_folder.write_status(RunStatus())
+        return run_folder
+
+    @property
+    def is_simulated(self) -> bool:
+        return self.runtime == "simulation"
 
     def data_directory(self, node: str) -> str:
         """Return an absolute path, because each node has its own working directory."""
@@ -70,39 +86,14 @@ class RunFolder:
 
     def write_status(self, status: RunStatus) -> None:
         """Write run.json and the stderr of simulated nodes."""
-        info = self._plan.run_info(status.load_end_ns, status.end_ns, is_simulated=self.is_simulated)
-        content = {
-            "format": folder.FORMAT_VERSION,
-            "experiment": self._plan.experiment.name,
-            "seed": self._plan.seed,
-            "runtime": self._runtime,
-            "slowdown": self._slowdown,
-            "mechanism": transport_of(self._plan.experiment),
-            "complete": status.complete,
-            "interrupted": status.interrupted,
-            "declared": msgspec.to_builtins(info),
-            "problems": status.problems,
-            "versions": {
-                "chaosctl": __version__,
-                "source": source_digest(),
-                "python": platform.python_version(),
-                "trio": trio.__version__,
-                **self._tested_versions,
-            },
-            "machine": {
-                "system": platform.system(),
-                "machine": platform.machine(),
-                "implementation": sys.implementation.name,
-            },
-        }
-        folder.write_json(self.path / folder.RUN_FILE, content)
+        layout.write_json(self.path / layout.RUN_FILE, self._run_json(status))
         for node, text in status.stderr.items():
             self._stderr_log(node).write_text(text, encoding="utf-8")
 
     def write_findings(self, metrics: RunMetrics, verdict: VerdictDocument) -> None:
         """Write metrics.json and verdict.json."""
-        folder.write_json(self.path / folder.METRICS_FILE, metrics.as_json())
-        folder.write_json(self.path / folder.VERDICT_FILE, verdict)
+        layout.write_json(self.path / layout.METRICS_FILE, metrics.as_json())
+        layout.write_json(self.path / layout.VERDICT_FILE, verdict)
 
     @contextmanager
     def saving_on_error(self, recorder: Recorder, status: RunStatus) -> Iterator[None]:
@@ -115,16 +106,44 @@ class RunFolder:
                 recorder.close()
                 self.write_status(status)
             lines = [str(error)]
-            if USER_ERROR_PREFIX not in str(error):  # Each node's stderr would only repeat that error.
-                lines += self._stderr_tail(status)
+            is_in_users_code = USER_ERROR_PREFIX in str(error)
+            if not is_in_users_code:  # Otherwise each node's stderr would only repeat the error.
+                lines += self._quote_failed_nodes(status)
             lines.append(f"the incomplete run is in {self.path}")
             raise RunError("\n".join(lines)) from error
 
-    def _stderr_tail(self, status: RunStatus) -> Iterator[str]:
+    def _run_json(self, status: RunStatus) -> dict[str, object]:
+        info = describe_run(self.plan, status.load_end_ns, status.end_ns, is_simulated=self.is_simulated)
+        return {
+            "format": layout.FORMAT_VERSION,
+            "experiment": self.plan.experiment.name,
+            "seed": self.plan.seed,
+            "runtime": self.runtime,
+            "slowdown": self.slowdown,
+            "mechanism": transport_of(self.plan.experiment),
+            "complete": status.complete,
+            "interrupted": status.interrupted,
+            "declared": msgspec.to_builtins(info),
+            "problems": status.problems,
+            "versions": {
+                "chaosctl": __version__,
+                "source": source_digest(),
+                "python": platform.python_version(),
+                "trio": trio.__version__,
+                **self.tested_versions,
+            },
+            "machine": {
+                "system": platform.system(),
+                "machine": platform.machine(),
+                "implementation": sys.implementation.name,
+            },
+        }
+
+    def _quote_failed_nodes(self, status: RunStatus) -> Iterator[str]:
         """Yield the last stderr lines of each node that exited on its own or did not answer init."""
         for node, problems in status.problems.items():
-            if problems.keys() & {Died.event_name(), NoInitOk.event_name()}:
-                lines = folder.read_log_tail(self._stderr_log(node))
+            if Died.event_name() in problems or NoInitOk.event_name() in problems:
+                lines = layout.read_log_tail(self._stderr_log(node))
                 for line in lines[-MAX_STDERR_LINES:]:
                     yield f"{node}: {printable(line, MAX_STDERR_LINE_CHARS)}"
 

@@ -33,7 +33,7 @@ class Script:
     @property
     def wanted_types(self) -> set[str]:
         """The message types that the waiting steps need to see."""
-        return {trigger.message for _, trigger in self.waiting if trigger.message}
+        return {trigger.when.message for _, trigger in self.waiting if trigger.when.message}
 
     def begin(self) -> None:
         """Arm the triggers and schedule the rest, at time 0."""

@@ -70,7 +70,7 @@ def create_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
     """Return the servers that a plan needs, without starting them."""
     root = run_folder.absolute() / "servers"
     states = []
-    for node, kind in plan.servers.items():
+    for node, kind in plan.databases.items():
         name = server_of(node)
         data = root / name / "data"
         # An abstract Unix socket. The colon makes it look like a Windows path, so psycopg tries no DNS lookup.
@@ -78,12 +78,18 @@ def create_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
         database = create_server(kind, data, address)
         states.append(
             ServerState(
-                name, node, kind, server=database, folder=data, address=address, has_small_disk=name in plan.small_disks
+                name,
+                node,
+                kind,
+                server=database,
+                folder=data,
+                address=address,
+                has_small_disk=name in plan.servers_with_disk_faults,
             )
         )
-    if plan.broker is not None:
+    if plan.broker_sync is not None:
         data = root / MESSAGE_BROKER / "data"
-        redis = create_server("redis", data, str(data), sync=plan.broker)
+        redis = create_server("redis", data, str(data), sync=plan.broker_sync)
         states.append(ServerState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
     return states
 
@@ -164,7 +170,7 @@ class Servers:
         state.is_full = False
         small_disk.free(state.folder)
 
-    def exited(self, name: str, incarnation: int, status: int) -> None:
+    def saw_exit(self, name: str, incarnation: int, status: int) -> None:
         """Record the exit of a server's process, and schedule a restart if it should run."""
         state = self._servers[name]
         state.is_running = False
@@ -199,7 +205,7 @@ class Servers:
         self._journal.event(
             ServerStarted, node=state.node, server=name, incarnation=state.incarnation, kind=state.kind, promise=promise
         )
-        self._runtime.start(Launch(name, state.incarnation, tuple(command), settings, leaves_group=True))
+        self._runtime.start(Launch(name, state.incarnation, tuple(command), settings, has_detached_children=True))
 
     async def _wait_until_ready(self, name: str) -> None:
         state = self._servers[name]

@@ -2,7 +2,7 @@
 
 A busy machine can keep a node from the CPU for longer than a heartbeat, which looks like a failure of that node. With a
 slowdown of 4, all timers of the runner and the nodes take four times as long, so such a stall no longer matters.
-`runtimes/delays.py` measures the machine.
+`runtimes/cpu_probe.py` measures the machine.
 """
 
 from collections.abc import Callable
@@ -12,12 +12,12 @@ from chaosctl.errors import ExitCode, require_linux
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
-from chaosctl.runtimes.delays import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
+from chaosctl.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.verdict.machine import slowdown_needed
 
 
 def run_slow_enough(
-    plan: Plan, results: Path, watch: Watcher | None = None, notify: Callable[[str], object] = lambda _line: None
+    plan: Plan, results_folder: Path, watch: Watcher | None = None, notify: Callable[[str], object] = lambda _line: None
 ) -> RunResult:
     """Run a plan on real processes, in slow motion if this machine's delays would change the outcome.
 
@@ -26,14 +26,14 @@ def run_slow_enough(
     """
     require_linux()
     if not plan.can_run_slower:
-        return run_on_processes(plan, results, watch)
+        return run_on_processes(plan, results_folder, watch)
 
     node_count = len(plan.nodes)
-    slowdown = choose_slowdown(plan.shortest_delay.seconds, plan.latency, node_count)
+    slowdown = choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, node_count)
     if slowdown > 1:
         why = "This machine is busy" if node_count <= MANY_NODES else f"{node_count} nodes share this machine"
         notify(f"{why}: running {slowdown:g} times slower.")
-    first_run = run_on_processes(plan, results, watch, slowdown)
+    first_run = run_on_processes(plan, results_folder, watch, slowdown)
     if first_run.exit_code != ExitCode.UNKNOWN:
         return first_run
 
@@ -41,7 +41,7 @@ def run_slow_enough(
     if needed_slowdown <= slowdown:
         return first_run
     notify(f"This machine became busy during the run: repeating it {needed_slowdown:g} times slower.")
-    second_run = run_on_processes(plan, results, watch, needed_slowdown)
+    second_run = run_on_processes(plan, results_folder, watch, needed_slowdown)
 
     # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the same
     # way twice, so a second run that passes may simply have missed that bug. We keep the first verdict, unknown.

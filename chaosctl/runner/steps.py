@@ -19,7 +19,6 @@ A fault's `at` does not count the time of earlier recoveries. If the first recov
 from collections.abc import Sequence
 from functools import partial
 from itertools import cycle
-from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
@@ -97,7 +96,7 @@ class Steps(msgspec.Struct):
         is_default_plan = names == [fault["name"] for fault in default_faults.faults]
         if is_default_plan:
             for name, why in default_faults.left_out.items():
-                self._skip(name, why)
+                self._record_not_tried(name, why)
         may_skip_faults = is_default_plan and not experiment.is_application
 
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
@@ -108,7 +107,7 @@ class Steps(msgspec.Struct):
             planned_ns += gap_ns + _longest_duration_ns(fault)
             hits_all_nodes = fault.target == "all"
             if may_skip_faults and overtime_ns > MAX_OVERTIME_NS and not hits_all_nodes:
-                self._skip(name, "earlier recoveries took too long")
+                self._record_not_tried(name, "earlier recoveries took too long")
                 continue
 
             step = self._replace_useless_power_cut(name, fault.model_copy(update={"name": name, "at": None}))
@@ -118,7 +117,7 @@ class Steps(msgspec.Struct):
             has_recovered = await self._run_step(step)
             if not has_recovered:
                 for later_name in names[index + 1 :]:
-                    self._skip(later_name, f"the system did not recover from {step.name}")
+                    self._record_not_tried(later_name, f"the system did not recover from {step.name}")
                 return
         await self._race_then_wait(to_ns(experiment.duration) - planned_ns)
 
@@ -126,10 +125,12 @@ class Steps(msgspec.Struct):
         """Return the fault, or a plain crash in place of a power cut that cannot lose any data."""
         if getattr(fault, "disk", None) != POWER_CUT:
             return fault
-        why_not = self.why_no_power_cut or self._why_no_data()
-        if not why_not:
+        if self.why_no_power_cut:
+            self._record_not_tried(name, self.why_no_power_cut)
+        elif not self._has_stored_data():
+            self._record_not_tried(name, "no node has stored anything in {data}")
+        else:
             return fault
-        self._skip(name, why_not)
         return fault.model_copy(update={"name": "crash-again", "disk": "keep"})
 
     def _default_plan(self) -> DefaultPlan:
@@ -164,7 +165,7 @@ class Steps(msgspec.Struct):
 
         planned = self.schedule.add(fault)
         if fault.when is not None:  # The fault waits for a message or an event, which may never come.
-            timeout_ns = to_ns(self.plan.recovery_timeout)
+            timeout_ns = to_ns(self.plan.recovery_timeout_s)
             await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=timeout_ns)
             self.schedule.withdraw(planned)
         await self.clock.wait_while(self.schedule.is_busy)
@@ -201,7 +202,7 @@ class Steps(msgspec.Struct):
         recovery = replace(self.recovery, finish_round=self._finish_probes)
         await self._finish_earlier_operations()
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
-        if self.members.is_any_gone():
+        if self.members.has_lost_node:
             return []  # A node has exited for good. `RecoveryTimer.run` sees that too, and returns False.
 
         deadline_ns = self.clock.now_ns() + timeout_ns
@@ -222,7 +223,7 @@ class Steps(msgspec.Struct):
         workload = self.plan.workload
         nodes = self.recovery.health.serving_nodes() or workload.nodes
         for operation, node in zip(workload.read_back(), cycle(nodes)):
-            self.clients.probe(operation, node)
+            self.clients.send_probe(operation, node)
             await self.clock.wait_while(
                 lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns
             )
@@ -261,7 +262,7 @@ class Steps(msgspec.Struct):
 
     def _send_probes(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
         for operation, node in zip(operations, cycle(nodes)):
-            self.clients.probe(operation, node)
+            self.clients.send_probe(operation, node)
 
     async def _finish_probes(self, pause_ns: int = 0) -> None:
         await self.clock.sleep(pause_ns)
@@ -272,14 +273,11 @@ class Steps(msgspec.Struct):
         now_ns = self.clock.now_ns()
         await self.clock.wait_while(lambda: self.clients.has_pending_since(now_ns))
 
-    def _why_no_data(self) -> str:
-        """Return why a power cut would have nothing to lose, or "" if some node has written a file."""
-        for node in self.plan.nodes:
-            if any(Path(self.members.directory(node)).iterdir()):
-                return ""
-        return "no node has stored anything in {data}"
+    def _has_stored_data(self) -> bool:
+        """Return whether some node has written a file."""
+        return any(any(self.members.data_directory(node).iterdir()) for node in self.plan.nodes)
 
-    def _skip(self, name: str, why: str) -> None:
+    def _record_not_tried(self, name: str, why: str) -> None:
         self.journal.event(NotTried, fault=name, why=why)
 
 

@@ -76,9 +76,9 @@ class SystemControl:
         """
         match message:
             case Disk(fsync_error=True) | Disk(full=True):
-                self.members.break_disk(node)
+                self.members.saw_disk_break(node)
             case Disk(heal=True):
-                self.members.repair_disk(node)
+                self.members.saw_disk_repair(node)
         self.members.send_control(node, message)
 
     def _owner(self, name: str) -> Members | Servers:

@@ -38,10 +38,10 @@ Value = TypeVar("Value")
 class Traffic:
     """Implements `linux.tcp_proxy.Labeller`. `observers` see each message before it is routed."""
 
-    def __init__(self, system: SystemTable, journal: Journal, next_id: Callable[[], int]) -> None:
+    def __init__(self, system: SystemTable, journal: Journal, new_message_id: Callable[[], int]) -> None:
         self.observers: list[Callable[[LabelledMessage], None]] = []
         self.journal = journal
-        self.next_id = next_id
+        self.new_message_id = new_message_id
         self._server_kind_of_node: dict[str, str | None] = {}  # None for a program of the user.
         for service, nodes in system.replicas().items():
             self._server_kind_of_node |= dict.fromkeys(nodes, system.servers().get(service))
@@ -166,7 +166,7 @@ class Connection:
         if frame.ids and len(ids) <= MAX_REMEMBERED:
             _remember(self._ids_by_exchange, frame.exchange, ids)
         return LabelledMessage(
-            id=self._traffic.next_id(),
+            id=self._traffic.new_message_id(),
             time_ns=self._traffic.journal.now_ns(),
             source=source,
             dest=dest,

@@ -18,7 +18,7 @@ from chaosctl.history.records import UnservedOperation
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.requests import TrialClient
+from chaosctl.runner.trial_client import TrialClient
 from chaosctl.workloads.clients import BACKOFF_NS
 from chaosctl.workloads.workload import Invocation
 
@@ -35,7 +35,7 @@ class TrialRecovery:
     """Probes and restarts the application."""
 
     plan: Plan
-    requests: TrialClient
+    client: TrialClient
     schedule: Schedule
     journal: Journal
     clock: RunClock
@@ -53,7 +53,7 @@ class TrialRecovery:
         if self.has_been_stuck:
             # The first outage had the full timeout, and has already decided the verdict. One bug often causes dozens
             # of further outages, so a full wait for each would only make the run slow.
-            timeout_ns = min(timeout_ns, 2 * self.requests.wait_limit_ns)
+            timeout_ns = min(timeout_ns, 2 * self.client.wait_limit_ns)
         since_ns = self.clock.now_ns()
         unserved = await self.probe(timeout_ns)
         if not unserved:
@@ -86,7 +86,7 @@ class TrialRecovery:
         await self._restart(listening_programs)
         await self._restart(workers)
 
-        unserved = await self.probe(4 * self.requests.wait_limit_ns)
+        unserved = await self.probe(4 * self.client.wait_limit_ns)
         if unserved:
             self.is_broken = bool(await self.probe(self.timeout_ns))
         return not unserved
@@ -97,26 +97,26 @@ class TrialRecovery:
             return
         self.schedule.add(Crash.model_validate({"name": "restart", "target": services, "restart_after": RESTART_AFTER}))
         await self.clock.wait_while(self.schedule.is_busy)
-        await self.requests.wait_for_restarts()
+        await self.client.wait_for_restarts()
 
     async def probe(self, timeout_ns: int) -> list[UnservedOperation]:
         """Send rounds of new requests until one round has succeeded and has its effects. Return what still fails."""
         deadline_ns = self.clock.now_ns() + timeout_ns
-        wait_ns = self.requests.wait_limit_ns
+        wait_ns = self.client.wait_limit_ns
         answered_rounds: list[list[str]] = []  # The request IDs of each round. An earlier round may complete late.
 
         def is_any_round_complete() -> bool:
-            return any(self.requests.are_complete(keys) for keys in answered_rounds)
+            return any(self.client.are_complete(keys) for keys in answered_rounds)
 
         while True:
             operations = self.plan.experiment.system.operations()
-            probes = [request for operation in operations for request in self.requests.new_requests(operation)]
+            probes = [request for operation in operations for request in self.client.new_requests(operation)]
             unserved = await self._send_probes(probes)
             if unserved:
                 await self.clock.sleep(BACKOFF_NS)
             else:
                 answered_rounds.append([probe.value for probe in probes])
-                if await self.requests.read_until(is_any_round_complete, wait_ns):
+                if await self.client.read_until(is_any_round_complete, wait_ns):
                     return []
                 unserved = [MISSING_EFFECTS]
                 # Each round adds work for workers that are already behind, so wait twice as long before the next.
@@ -128,7 +128,7 @@ class TrialRecovery:
         """Return the probes whose first attempt failed. A retry at another replica would hide a dead one."""
         unserved = []
         for probe in probes:
-            first_attempt = await self.requests.send(probe)
+            first_attempt = await self.client.send(probe)
             if not first_attempt.is_answer:
                 error = ": ".join(str(part) for part in first_attempt.error or ())
                 unserved.append(UnservedOperation(probe.node or "", probe.f, error, is_required=True))

@@ -34,7 +34,7 @@ from chaosctl.runner.application import Application, contracts_of
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.requests import TrialClient
+from chaosctl.runner.trial_client import TrialClient
 from chaosctl.runner.trial_recovery import TrialRecovery
 from chaosctl.units import NS_PER_MS, to_ns
 from chaosctl.workloads.workload import Invocation
@@ -64,7 +64,7 @@ class Trials:
 
     plan: Plan
     application: Application
-    requests: TrialClient
+    client: TrialClient
     schedule: Schedule
     journal: Journal
     clock: RunClock
@@ -78,9 +78,9 @@ class Trials:
             for operation, contract in contracts_of(experiment).items()
             if len(contract.outcomes) > 1
         }
-        self._timeout_ns = to_ns(max(self.plan.recovery_timeout, experiment.expect.deadline or 0))
+        self._timeout_ns = to_ns(max(self.plan.recovery_timeout_s, experiment.expect.deadline or 0))
         self._recovery = TrialRecovery(
-            self.plan, self.requests, self.schedule, self.journal, self.clock, self._timeout_ns
+            self.plan, self.client, self.schedule, self.journal, self.clock, self._timeout_ns
         )
 
     @property
@@ -100,12 +100,13 @@ class Trials:
         since_ns = self.clock.now_ns()
         await self.clock.sleep(IDLE_NS)
         # Messages that flow without any request, such as polls, must not count as activity later.
-        self.requests.idle = {self.requests.kind_of(message) for message in self.requests.messages_since(since_ns)}
+        idle_messages = self.client.messages_since(since_ns)
+        self.client.background_kinds = {self.client.kind_of(message) for message in idle_messages}
 
         for operation in self.plan.experiment.system.operations():
             self.samples[operation] = []
             for _ in range(SAMPLE_COUNT):
-                request = self.requests.new_requests(operation)[0]
+                request = self.client.new_requests(operation)[0]
                 self.samples[operation].append(await self._take_sample(request))
 
     async def sample_outcomes(self, operation: str) -> dict[str, list[Sample]]:
@@ -114,22 +115,22 @@ class Trials:
         for _ in range(MAX_OUTCOME_ATTEMPTS):
             if all(len(samples) >= SAMPLE_COUNT for samples in by_outcome.values()):
                 break
-            request = self.requests.new_requests(operation)[0]
+            request = self.client.new_requests(operation)[0]
             sample = await self._take_sample(request)
             # Read the effects again: an order may have looked paid at first, and have been refunded just afterwards.
             await self.application.refresh()
-            if outcome := self.requests.outcome_of(request.value):
+            if outcome := self.client.outcome_of(request.value):
                 by_outcome[outcome].append(sample)
         return by_outcome
 
     async def _take_sample(self, request: Invocation) -> Sample:
         """Send a request without a fault, and return its messages. If it is slow, raise the wait limit to fit it."""
         since_ns = self.clock.now_ns()
-        await self.requests.send(request)
-        await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._timeout_ns)
-        self.requests.raise_wait_limit(self.clock.now_ns() - since_ns)
-        await self.requests.wait_for_quiet(self.requests.wait_limit_ns, AFTERMATH_NS)
-        return self.requests.messages_since(since_ns)
+        await self.client.send(request)
+        await self.client.read_until(lambda: self.client.are_complete([request.value]), self._timeout_ns)
+        self.client.raise_wait_limit(self.clock.now_ns() - since_ns)
+        await self.client.wait_for_quiet(self.client.wait_limit_ns, AFTERMATH_NS)
+        return self.client.messages_since(since_ns)
 
     # A trial.
 
@@ -169,14 +170,14 @@ class Trials:
         attempts = MAX_OUTCOME_ATTEMPTS if fault.request in self._alternative_outcomes else 1
         for _ in range(attempts):
             since_ns = self.clock.now_ns()
-            request = self.requests.new_requests(fault.request)[0]
+            request = self.client.new_requests(fault.request)[0]
             planned = self.schedule.add(fault)
             await self._send_into_fault(request, planned)
-            if planned.occurrence_count or not self.requests.outcome_of(request.value):
+            if planned.occurrence_count or not self.client.outcome_of(request.value):
                 break
 
-        await self.requests.wait_for_restarts()
-        await self.requests.wait_for_quiet(AFTERMATH_NS)
+        await self.client.wait_for_restarts()
+        await self.client.wait_for_quiet(AFTERMATH_NS)
         may_still_arrive = fault.kind == "delay"
         if not may_still_arrive and self._was_never_stored(request, since_ns):
             self.application.never_stored.append(request.value)
@@ -218,38 +219,38 @@ class Trials:
         They may need a lock that the delayed request holds, so we cannot wait for their answers. In that case they
         end later, in `nursery`.
         """
-        unfinished = [self.requests.new_requests(request.f)[-1]]  # The last replica: `request` went to the first.
+        unfinished = [self.client.new_requests(request.f)[-1]]  # The last replica: `request` went to the first.
         if retry := self.plan.workload.retry(request):
             unfinished.insert(0, replace(retry, retries=1, probe=True))
         since_ns = self.clock.now_ns()
 
         async def send(competitor: Invocation) -> None:
-            await self.requests.send(competitor)
+            await self.client.send(competitor)
             unfinished.remove(competitor)
 
         def may_advance() -> bool:
             # Silence from before they were sent says nothing about them.
-            silence_ns = min(self.requests.silence_ns(), self.clock.now_ns() - since_ns)
+            silence_ns = min(self.client.silence_ns(), self.clock.now_ns() - since_ns)
             if unfinished:  # Only a long silence shows that a request is blocked rather than slow.
-                return silence_ns < self.requests.wait_limit_ns // 2
+                return silence_ns < self.client.wait_limit_ns // 2
             return silence_ns < AFTERMATH_NS
 
         for competitor in unfinished:
             nursery.start_soon(send, competitor)
-        await self.clock.wait_while(may_advance, timeout_ns=2 * self.requests.wait_limit_ns)
+        await self.clock.wait_while(may_advance, timeout_ns=2 * self.client.wait_limit_ns)
 
     async def _send_and_follow(self, request: Invocation, planned: PlannedFault, is_request_over: trio.Event) -> None:
         """Send a request, and set the event when the fault has hit it, or no more of its messages are expected."""
-        await self.requests.send(request)
+        await self.client.send(request)
         if not planned.occurrence_count:
-            await self.requests.read_until(
-                lambda: bool(planned.occurrence_count) or self.requests.are_complete([request.value]), self._timeout_ns
+            await self.client.read_until(
+                lambda: bool(planned.occurrence_count) or self.client.are_complete([request.value]), self._timeout_ns
             )
 
         # The trigger may still follow the last effect. With several outcomes, many requests never cause the trigger,
         # and the caller simply sends another, so we wait briefly. Otherwise a miss restarts the application, so a
         # longer wait is worth its time.
-        aftermath_ns = 2 * AFTERMATH_NS if request.f in self._alternative_outcomes else self.requests.wait_limit_ns
+        aftermath_ns = 2 * AFTERMATH_NS if request.f in self._alternative_outcomes else self.client.wait_limit_ns
         await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=aftermath_ns)
         is_request_over.set()
 
@@ -260,7 +261,7 @@ class Trials:
             return not any(trace.is_incomplete for trace in self.application.traces if trace.id not in known_ids)
 
         if not are_complete():
-            await self.requests.read_until(are_complete, self.requests.wait_limit_ns // 2)
+            await self.client.read_until(are_complete, self.client.wait_limit_ns // 2)
 
     def _was_never_stored(self, request: Invocation, since_ns: int) -> bool:
         """Return whether the request left no trace outside of the service that received it.
@@ -277,11 +278,11 @@ class Trials:
                 return False
             if message.commits:
                 return True
-            goes_to_server = services[self.requests.kind_of(message).dest].kind
-            return not goes_to_server
+            receiver = services[self.client.kind_of(message).dest]
+            return not receiver.kind  # Only servers have a kind.
 
         always_passes_on = all(any(map(passes_on, sample)) for sample in self.samples[request.f])
-        return always_passes_on and not any(map(passes_on, self.requests.messages_since(since_ns)))
+        return always_passes_on and not any(map(passes_on, self.client.messages_since(since_ns)))
 
 
 Search = Callable[[Trials], Awaitable[None]]

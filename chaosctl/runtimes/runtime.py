@@ -105,8 +105,10 @@ class Launch(msgspec.Struct, frozen=True):
     settings: Settings
     wipe: bool = False
     """Start with an empty disk."""
-    leaves_group: bool = False
+    has_detached_children: bool = False
     """The program's children start their own sessions, as PostgreSQL's do, and must be signalled one by one."""
+    is_adapter: bool = False
+    """The process is chaosctl's adapter, and the program under test is its child. A pause stops only the child."""
 
 
 class Timer(Protocol):

@@ -30,7 +30,8 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.history.findings import BaselineChange, BaselineComparison
 from chaosctl.history.folder import write_text
 from chaosctl.history.measurements import MetricKey
-from chaosctl.metrics import METRICS, load
+from chaosctl.metrics import METRICS
+from chaosctl.metrics import load as load_metric
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
@@ -126,8 +127,8 @@ def _seed_verdict(result: SeedResult | JobFailure) -> SeedVerdict:
 
     # `result.violated` names the failed checks, and also the metric of each missed threshold. We keep only the checks,
     # because `_is_verdict_worse` treats a failed check as a certain regression, and a missed threshold as maybe chance.
-    metrics = {*METRICS, *(MetricKey.parse(name).metric for name in result.metrics)}
-    violated = [name for name in result.violated if name not in metrics]
+    metric_names = {*METRICS, *(MetricKey.parse(name).metric for name in result.metrics)}
+    violated = [name for name in result.violated if name not in metric_names]
     return SeedVerdict(
         verdict=result.verdict,
         as_expected=result.as_expected,
@@ -140,7 +141,7 @@ def _seed_verdict(result: SeedResult | JobFailure) -> SeedVerdict:
 def _is_tracked(name: str) -> bool:
     """Return whether baselines keep this value. A metric in which neither higher nor lower is better cannot regress."""
     metric, _phase, slices = MetricKey.parse(name)
-    return set(slices) <= SIDES and load(metric).better != ""
+    return set(slices) <= SIDES and load_metric(metric).better != ""
 
 
 def _round_for_storage(value: float | None) -> float | None:
@@ -336,8 +337,8 @@ def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significan
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:
     """Return how a metric changed, or None if every seed has the same value as before."""
     metric, phase, slices = MetricKey.parse(name)
-    old = _sample(name, before, len(now.seeds))
-    new = _sample(name, now, len(now.seeds))
+    old = _values_by_seed(name, before, len(now.seeds))
+    new = _values_by_seed(name, now, len(now.seeds))
     if old == new:
         return None
     change = BaselineChange(
@@ -348,7 +349,7 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         seed=0,
         before=median(old.values()) if old else None,
         now=median(new.values()) if new else None,
-        unit=load(metric).unit,
+        unit=load_metric(metric).unit,
     )
     if not old:
         return replace(change, seed=min(new), why="had no value before")
@@ -360,12 +361,12 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         why = f"{len(lost_seeds)} of {len(old)} seeds no longer have a value"
         signs = [1] * len(lost_seeds) + [-1] * len(gained_seeds)
         return replace(change, seed=min(lost_seeds), why=why, is_worse=signed_rank_p_value(signs) <= alpha)
-    return _judge_change(change, old, new, tolerance, alpha)
+    return _rate_change(change, old, new, tolerance, alpha)
 
 
-def _judge_change(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:
+def _rate_change(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:
     """Add the worst seed to a change, and mark it as worse if it exceeds the tolerance and is significant."""
-    sign = -1 if load(change.what).better == "higher" else 1  # Makes a positive difference mean worse.
+    sign = -1 if load_metric(change.what).better == "higher" else 1  # Makes a positive difference mean worse.
     worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
     worst_seed = max(worse_by, key=worse_by.__getitem__)
     change = replace(change, seed=worst_seed, seed_before=old[worst_seed], seed_now=new[worst_seed])
@@ -389,6 +390,6 @@ def _relative_size(change: BaselineChange) -> float:
     return abs(change.now - change.before) / abs(change.before)
 
 
-def _sample(name: str, baseline: Baseline, seed_count: int) -> Sample:
+def _values_by_seed(name: str, baseline: Baseline, seed_count: int) -> Sample:
     values = baseline.metrics.get(name, [])[:seed_count]
     return {seed: value for seed, value in enumerate(values) if value is not None}

@@ -1,13 +1,13 @@
 """Run variants of an experiment with the same seeds, and collect their verdicts and metrics in columns.
 
-A variant is another experiment, or the same one with some keys changed: `variants.py` derives them from the command
-line. `compare` fills one column per variant, and `compare_document.py` summarises the columns.
+`chaosctl compare --vary system.nodes=3,5 --seeds 2` has two columns and four jobs:
 
-Simulations run on all cores, with `simulate_job`. Runs on real processes come from `on_processes`. There the variants
-take turns (A B A B), so a busy machine affects them all alike. They also share one *slowdown*: with a slowdown of 4,
-one second of the nodes' time takes four real seconds, so the machine's own delays matter less.
+              nodes=3    nodes=5
+    seed 0    job 1      job 2
+    seed 1    job 3      job 4
 
-Afterwards, `keep_examples` provides one recorded run of each column for the report.
+The columns take turns, so on real processes a busy machine affects them all alike. `fill_columns` runs the jobs, either
+in a pool that calls `simulate_job`, or with `compare_on_processes.py`. `compare_document.py` summarises the columns.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -15,8 +15,9 @@ from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import NamedTuple
 
-from chaosctl.errors import ExitCode, RunError, require_linux
+from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import create_run_folder, safe_name
@@ -25,13 +26,11 @@ from chaosctl.history.search_documents import LabelPart, label_text
 from chaosctl.metrics.availability_windows import Window, availability_windows
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
-from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.search_runs import simulate_to_verdict
-from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
-from chaosctl.verdict.machine import is_disturbed, slowdown_needed
+from chaosctl.verdict.machine import is_disturbed
 
 AVAILABILITY_WINDOWS = 80
 """How many equal periods a run is divided into, for the chart of its availability over time."""
@@ -41,8 +40,7 @@ AVAILABILITY_WINDOWS = 80
 class ColumnJob:
     """One seed of one column."""
 
-    column: int
-    """An index into `Comparison.columns`."""
+    column_index: int
     experiment_toml: str
     seed: int
 
@@ -62,11 +60,43 @@ class ColumnResult(SeedResult, kw_only=True):
     is_disturbed: bool = False
     """Whether a busy machine changed the metrics."""
 
+    @classmethod
+    def of_run(cls, seed: int, run: RunResult) -> "ColumnResult":
+        verdict, metrics = run.verdict, run.metrics
+        return cls(
+            seed=seed,
+            verdict=verdict.verdict,
+            as_expected=verdict.as_expected,
+            why=verdict.why,
+            is_suspected=verdict.is_suspected,
+            violated=verdict.violated,
+            checked=(
+                *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
+                *(threshold.metric for threshold in verdict.thresholds if threshold.valid != "unknown"),
+            ),
+            metrics=flatten_metrics(metrics),
+            lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
+            is_disturbed=is_disturbed(run.recording),
+            windows=tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS)),
+            folder=str(run.folder or ""),
+        )
+
+    @classmethod
+    def of_error(cls, seed: int, error: RunError) -> "ColumnResult":
+        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error))
+
 
 FinishedJobs = Generator[tuple[ColumnJob, ColumnResult | JobFailure]]
 
 RunJobs = Callable[[Iterable[ColumnJob]], FinishedJobs]
 """Runs jobs, in simulation or on processes, and yields each with its result."""
+
+
+class ExpectedFailure(NamedTuple):
+    """Identifies a bug that a column must show. Columns that differ only in other settings share it."""
+
+    experiment_name: str
+    broken_variant: str | None
 
 
 class Column:
@@ -81,15 +111,13 @@ class Column:
         self.job_failures: dict[int, str] = {}
 
     @property
-    def expected_failure(self) -> tuple[str, str | None] | None:
-        """The experiment's name and broken variant if this column must fail, otherwise None."""
+    def expected_failure(self) -> ExpectedFailure | None:
         if self.experiment.expect.verdict != "fail":
             return None
-        return self.experiment.name, self.experiment.system.broken
+        return ExpectedFailure(self.experiment.name, self.experiment.system.broken)
 
-    @property
-    def sweep(self) -> Sweep:
-        """The results as a sweep, which groups the failures and decides the exit code."""
+    def as_sweep(self) -> Sweep:
+        """Return the results as a sweep, which groups the failures and decides the exit code."""
         results: list[SeedResult] = [self.results[seed] for seed in sorted(self.results)]
         return Sweep(self.experiment, SweepOptions(count=len(results)), results, self.job_failures)
 
@@ -103,6 +131,7 @@ class Comparison:
     runtime: str
     is_interrupted: bool = False
     slowdown: float = 1.0
+    """On processes: the real seconds that one second of the nodes' time takes."""
 
     @property
     def finished_count(self) -> int:
@@ -120,23 +149,37 @@ class Comparison:
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
 
-        must_fail = [column for column in self.columns if column.expected_failure is not None]
-        reproduced = {column.expected_failure for column in must_fail if column.sweep.exit_code == ExitCode.PASSED}
+        reproduced_failures = set()
+        for column in self.columns:
+            if column.expected_failure is not None and column.as_sweep().exit_code == ExitCode.PASSED:
+                reproduced_failures.add(column.expected_failure)
+
         codes = []
         for column in self.columns:
-            code = column.sweep.exit_code
-            shows_remedy = code == ExitCode.REGRESSED and column.expected_failure in reproduced
+            code = column.as_sweep().exit_code
+            shows_remedy = code == ExitCode.REGRESSED and column.expected_failure in reproduced_failures
             if not shows_remedy:
                 codes.append(code)
         return ExitCode.worst(codes)
 
+    def start_over(self, slowdown: float) -> None:
+        """Discard the results so far, which cannot be compared with those at the new slowdown."""
+        self.slowdown = slowdown
+        for column in self.columns:
+            column.results.clear()
 
-def compare(comparison: Comparison, run: RunJobs, progress: Callable[[Comparison], None]) -> None:
-    """Run all jobs and fill the columns. Ctrl-C stops the comparison and keeps the results so far."""
+    def column_folder_name(self, index: int) -> str:
+        """Return the name of the folder for a column's runs, such as "2-nodes-5"."""
+        label = label_text(self.columns[index].label, separator="-")
+        return f"{index + 1}-{safe_name(label)}"
+
+
+def fill_columns(comparison: Comparison, run_jobs: RunJobs, progress: Callable[[Comparison], None]) -> None:
+    """Run all jobs. Ctrl-C stops the comparison and keeps the results so far."""
     try:
-        with closing(run(_jobs(comparison))) as finished_jobs:
+        with closing(run_jobs(_jobs(comparison))) as finished_jobs:
             for job, result in finished_jobs:
-                column = comparison.columns[job.column]
+                column = comparison.columns[job.column_index]
                 if isinstance(result, JobFailure):
                     column.job_failures[job.seed] = result.reason
                 else:
@@ -146,122 +189,37 @@ def compare(comparison: Comparison, run: RunJobs, progress: Callable[[Comparison
         comparison.is_interrupted = True
 
 
-def on_processes(comparison: Comparison, folder: Path) -> RunJobs:
-    """Return a function that runs jobs on real processes, one at a time, and keeps the runs below `folder`.
-
-    Every measured latency includes some time that the machine needed, and a larger slowdown makes that part smaller.
-    Latencies are therefore comparable only at the same slowdown. All runs get the largest one that any variant needs.
-
-    A busy machine may leave a run without a verdict. Then the whole comparison starts again with a larger slowdown.
-    This happens at most once.
-    """
-    require_linux()
-    plans = [plan_of(SeedJob(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
-    can_run_slower = all(plan.can_run_slower for plan in plans)
-    if can_run_slower:
-        comparison.slowdown = max(map(_slowdown_for_plan, plans))
-
-    def run(jobs: Iterable[ColumnJob], *, may_restart: bool = can_run_slower) -> FinishedJobs:
-        jobs = list(jobs)  # A restart needs them again.
-        for job in jobs:
-            results = _column_folder(comparison, job.column, folder)
-            try:
-                result = run_on_processes(job.plan(), results, slowdown=comparison.slowdown)
-            except RunError as error:
-                yield job, _error_result(job, error)
-                continue
-            if result.interrupted:
-                raise KeyboardInterrupt
-
-            # A restart would discard a bug, proven or only suspected, that may not show a second time.
-            if result.verdict.verdict == "fail" or result.verdict.has_suspected_check:
-                may_restart = False
-            needed_slowdown = _slowdown_for_verdict(result)
-            if may_restart and needed_slowdown > comparison.slowdown:
-                comparison.slowdown = needed_slowdown
-                for column in comparison.columns:
-                    column.results.clear()
-                yield from run(jobs, may_restart=False)
-                return
-            yield job, _column_result(job, result)
-
-    return run
-
-
 def simulate_job(job: ColumnJob) -> ColumnResult:
     """Simulate one job. A run error gives RUN_ERROR_VERDICT."""
     try:
-        return _column_result(job, simulate_to_verdict(job.plan(), None))
+        return ColumnResult.of_run(job.seed, simulate_to_verdict(job.plan(), None))
     except RunError as error:
-        return _error_result(job, error)
+        return ColumnResult.of_error(job.seed, error)
 
 
-def new_folder(comparison: Comparison, results: Path) -> Path:
-    """Create the comparison's folder below `results`, or raise RunError."""
+def create_folder(comparison: Comparison, results_folder: Path) -> Path:
+    """Create the comparison's folder below `results_folder`, or raise RunError."""
     started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    return create_run_folder(results, "compare", comparison.seeds.start, started)
+    return create_run_folder(results_folder, "compare", comparison.seeds.start, started)
 
 
-def keep_examples(comparison: Comparison, folder: Path) -> dict[int, Path]:
-    """Return the folder of each column's worst run, by column number. Simulations are repeated into `folder`."""
+def keep_worst_runs(comparison: Comparison, folder: Path) -> dict[int, Path]:
+    """Return the folder of each column's worst run, by column index. Simulations are repeated into `folder`."""
     folders = {}
-    for number, column in enumerate(comparison.columns):
-        if run := keep_worst(column.sweep, _column_folder(comparison, number, folder)):
-            folders[number] = run
+    for index, column in enumerate(comparison.columns):
+        if run_folder := keep_worst(column.as_sweep(), folder / comparison.column_folder_name(index)):
+            folders[index] = run_folder
     return folders
-
-
-def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
-    """Return where the runs of a column go, such as FOLDER/2-nodes-5."""
-    label = label_text(comparison.columns[number].label, separator="-")
-    return folder / f"{number + 1}-{safe_name(label)}"
-
-
-def _slowdown_for_plan(plan: Plan) -> float:
-    """Return the slowdown that a plan would get if it ran alone."""
-    return choose_slowdown(plan.shortest_delay.seconds, plan.latency, len(plan.nodes))
-
-
-def _slowdown_for_verdict(result: RunResult) -> float:
-    """Return the slowdown that an unknown run needs to get a verdict, or 0 for any other run."""
-    if result.exit_code != ExitCode.UNKNOWN:
-        return 0
-    return min(MAX_AUTO_SLOWDOWN, slowdown_needed(result.recording))
 
 
 def _jobs(comparison: Comparison) -> Iterator[ColumnJob]:
     """Yield the jobs seed by seed, so that the columns take turns."""
-    texts = [dump(column.experiment) for column in comparison.columns]
+    experiment_tomls = [dump(column.experiment) for column in comparison.columns]
     for seed in comparison.seeds:
-        for number, text in enumerate(texts):
-            yield ColumnJob(number, text, seed)
-
-
-def _column_result(job: ColumnJob, result: RunResult) -> ColumnResult:
-    verdict, metrics = result.verdict, result.metrics
-    return ColumnResult(
-        seed=job.seed,
-        verdict=verdict.verdict,
-        as_expected=verdict.as_expected,
-        why=verdict.why,
-        is_suspected=verdict.is_suspected,
-        violated=verdict.violated,
-        checked=(
-            *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
-            *(threshold.metric for threshold in verdict.thresholds if threshold.valid != "unknown"),
-        ),
-        metrics=flatten_metrics(metrics),
-        lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
-        is_disturbed=is_disturbed(result.recording),
-        windows=tuple(availability_windows(result.recording, AVAILABILITY_WINDOWS)),
-        folder=str(result.folder or ""),
-    )
+        for index, experiment_toml in enumerate(experiment_tomls):
+            yield ColumnJob(index, experiment_toml, seed)
 
 
 def _is_lower_bound(measured: MeasuredMetric) -> bool:
     """Return whether the run ended before the event that this metric waits for."""
     return any(value.is_lower_bound for value in measured.values)
-
-
-def _error_result(job: ColumnJob, error: RunError) -> ColumnResult:
-    return ColumnResult(seed=job.seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error))

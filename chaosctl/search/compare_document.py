@@ -65,7 +65,7 @@ def describe_regressions(document: CompareDocument) -> list[str]:
     return regressions
 
 
-def exit_code(document: CompareDocument, regressions: list[str]) -> ExitCode:
+def exit_code_of_regressions(document: CompareDocument, regressions: list[str]) -> ExitCode:
     """Return the exit code of `compare --command`, given the regressions from `describe_regressions`."""
     _old, *new_columns = document["columns"]
     if document["is_interrupted"]:
@@ -83,7 +83,7 @@ def _is_overall_availability(metric: ComparedMetric) -> bool:
 
 
 def _summarize_column(column: Column) -> ColumnSummary:
-    sweep = column.sweep
+    sweep = column.as_sweep()
     results_by_verdict = {}
     for verdict in ("pass", "fail", "unknown", RUN_ERROR_VERDICT):
         if results := sweep.with_verdict(verdict):

@@ -47,13 +47,14 @@ class Difference:
 
 
 class _TraceLine(NamedTuple):
-    """One step of a run. `kind` is the file that a row goes to, or the purpose of a random draw."""
+    """One step of a run: a recorded row or a random draw."""
 
-    kind: str
+    stream: str
+    """The file that the row goes to, or the purpose of the draw."""
     content: str
 
     def __str__(self) -> str:
-        return f"{self.kind}\t{self.content}"
+        return f"{self.stream}\t{self.content}"
 
 
 def check_determinism(
@@ -130,11 +131,11 @@ def _describe_place(first_lines: list[_TraceLine], second_lines: list[_TraceLine
 
 
 def _name_line(lines: list[_TraceLine], index: int) -> str:
-    """Name a line of a trace by its kind and its number among lines of that kind."""
+    """Name a line of a trace by its stream and its number within that stream."""
     if index == len(lines):
         return "the end"
-    kinds = [line.kind for line in lines[: index + 1]]
-    return f"{kinds[-1]}, number {kinds.count(kinds[-1])}"
+    streams = [line.stream for line in lines[: index + 1]]
+    return f"{streams[-1]}, number {streams.count(streams[-1])}"
 
 
 def _swap_neighbours(jobs: Iterable[SeedJob]) -> Iterator[SeedJob]:

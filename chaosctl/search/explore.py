@@ -106,8 +106,8 @@ class Exploration:
     suspected: int = 0
     """The number of schedules in which a check found something wrong that the run could not prove."""
     counterexamples: list[Counterexample] = field(default_factory=list)
-    unknown: Counter[str] = field(default_factory=Counter)
-    """The number of schedules with an unknown verdict, by reason. It includes the `suspected`, but not the `missed`."""
+    unknown_by_reason: Counter[str] = field(default_factory=Counter)
+    """The number of schedules with an unknown verdict. It includes the `suspected`, but not the `missed`."""
     job_failures: list[str] = field(default_factory=list)
     """A description of each schedule that crashed its worker."""
     locations: dict[str, LocationCounts] = field(default_factory=dict)
@@ -153,7 +153,7 @@ class Exploration:
         """
         if self.is_cut_short or not self.passed or self.suspected or self.without_faults.is_suspected:
             return False
-        return self.unknown.total() <= MAX_UNKNOWN_SHARE * self.tried
+        return self.unknown_by_reason.total() <= MAX_UNKNOWN_SHARE * self.tried
 
     @property
     def progress(self) -> str:
@@ -163,8 +163,8 @@ class Exploration:
             coverage += f", {self.pairs.tried:,} of {self.pairs.total:,} pairs"
         return f"{self.experiment.name}: {coverage}; {len(self.counterexamples):,} failures"
 
-    def sort(self) -> None:
-        """Sort the counterexamples: fewest faults first, then earliest."""
+    def sort_counterexamples(self) -> None:
+        """Put those with the fewest faults first, and among them the earliest."""
         # A site that only a run with a fault reaches has no number here, and sorts last.
         order = {site: number for number, (_, site) in enumerate(self.without_faults.reached)}
 
@@ -199,11 +199,11 @@ class Exploration:
             self.counterexamples.append(counterexample)
         elif result.is_suspected:
             self.suspected += 1
-            self.unknown[result.why] += 1
+            self.unknown_by_reason[result.why] += 1
         elif result.missed:
             self.missed += 1
         elif result.verdict == "unknown":
-            self.unknown[result.why] += 1
+            self.unknown_by_reason[result.why] += 1
         else:
             self.passed += 1
 
@@ -229,13 +229,13 @@ def explore(
         except KeyboardInterrupt:
             exploration.is_cut_short = True
             exploration.is_interrupted = True
-        exploration.sort()
+        exploration.sort_counterexamples()
     return exploration
 
 
-def write_files(exploration: Exploration, results: Path) -> dict[Schedule, Path]:
-    """Write the shortest counterexamples as experiments below `results`, replacing earlier ones."""
-    folder = safe_join(results, safe_name(exploration.experiment.name), "explore")
+def write_files(exploration: Exploration, results_folder: Path) -> dict[Schedule, Path]:
+    """Write the shortest counterexamples as experiments below `results_folder`, replacing earlier ones."""
+    folder = safe_join(results_folder, safe_name(exploration.experiment.name), "explore")
     folder.mkdir(parents=True, exist_ok=True)
     for old_file in folder.glob("[0-9][0-9][0-9]-*.toml"):
         old_file.unlink()
@@ -269,7 +269,7 @@ def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> Exp
         "pairs": {"tried": exploration.pairs.tried, "total": exploration.pairs.total},
         "passed": exploration.passed,
         "missed": exploration.missed,
-        "unknown": [{"why": why, "count": count} for why, count in exploration.unknown.most_common()],
+        "unknown": [{"why": why, "count": count} for why, count in exploration.unknown_by_reason.most_common()],
         "died": exploration.job_failures,
         "wall_s": exploration.wall_s,
         "cpu_s": exploration.cpu_s,
@@ -322,8 +322,8 @@ class _Explorer:
         self._try_all(singles)
 
         if self._options.pairs:
-            survived = [single for single in singles if exploration.excluded_from_pairs.isdisjoint(single)]
-            pairs = self._pairs(survived)
+            harmless_singles = [single for single in singles if exploration.excluded_from_pairs.isdisjoint(single)]
+            pairs = self._find_pairs(harmless_singles)
             exploration.pairs.total = len(pairs)
             self._try_all(pairs)
 
@@ -335,13 +335,14 @@ class _Explorer:
             self._progress(self._exploration)
 
     def _run_schedules(
-        self, schedules: Sequence[Schedule], *, limit: int | None = None, occurrences: int = 0
+        self, schedules: Sequence[Schedule], *, limit: int | None = None, report_sites: bool = False
     ) -> Iterator[tuple[Schedule, ScheduleResult | JobFailure]]:
-        """Run up to `limit` schedules in the time that is left, and record whether any remain.
+        """Run up to `limit` schedules in the time that is left, and set `is_cut_short` if any remain.
 
-        Each result lists the first `occurrences` of the sites that its run reached.
+        With `report_sites`, each result lists the sites that its run reached.
         """
         exploration = self._exploration
+        occurrences = self._options.occurrences if report_sites else 0
         jobs = (
             ScheduleJob(exploration.experiment_toml, exploration.seed, schedule, occurrences)
             for schedule in schedules[:limit]
@@ -366,11 +367,11 @@ class _Explorer:
     def _is_over(self) -> bool:
         return self._seconds_left() == 0 or self._exploration.tried == self._options.limit
 
-    def _pairs(self, singles: Sequence[Schedule]) -> list[Schedule]:
+    def _find_pairs(self, singles: Sequence[Schedule]) -> list[Schedule]:
         """Run each single fault again, and pair it with the faults that can follow it in that run."""
         reached_ns = {site: time_ns for time_ns, site in self._exploration.without_faults.reached}
         pairs: set[Schedule] = set()
-        for (first,), result in self._run_schedules(singles, occurrences=self._options.occurrences):
+        for (first,), result in self._run_schedules(singles, report_sites=True):
             if isinstance(result, JobFailure):
                 continue
             for second in _second_faults(first, result.reached, reached_ns[first.site]):

@@ -26,7 +26,7 @@ def _preload() -> None:
         load_fault(fault)
     for check in names.checks:
         load_check(check)
-    for metric in names.metrics():
+    for metric in names.dimensions_by_metric():
         load_metric(metric)
 
 

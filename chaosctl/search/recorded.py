@@ -41,9 +41,9 @@ def recorded_experiment(run: StoredRun) -> Experiment:
     built_in = catalogue()
     restricted_catalogue = replace(
         built_in,
-        activate=partial(_activate_if_trusted, run),
+        activate_code=partial(_activate_if_trusted, run),
         systems=(*built_in.systems, PLACEHOLDER_KIND),
-        system=lambda kind: built_in.system(kind) if kind in built_in.systems else _PlaceholderSystem,
+        load_system=lambda kind: built_in.load_system(kind) if kind in built_in.systems else _PlaceholderSystem,
     )
     return load_file(run.folder / EXPERIMENT_FILE, restricted_catalogue, overrides)
 

@@ -101,7 +101,7 @@ class FaultDurations(NamedTuple):
     @classmethod
     def of(cls, experiment: Experiment, pattern: Pattern | None) -> "FaultDurations":
         """Derive the durations from the pattern's timeouts, or from the client timeout if it has none."""
-        lengths = Timeouts(experiment, pattern).lengths.values()
+        lengths = Timeouts(experiment, pattern).seconds_by_option.values()
         timeouts = [length for length in lengths if length > 0] or [experiment.workload.timeout]
         return cls(round(FAST_FACTOR * min(timeouts), 6), round(LATE_FACTOR * max(timeouts), 6))
 

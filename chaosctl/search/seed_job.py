@@ -90,9 +90,9 @@ def run_seed(job: SeedJob) -> SeedResult:
 
 @dataclass(frozen=True)
 class ProcessRunner:
-    """Runs jobs on processes and keeps them below `results`, one at a time: two clusters would disturb each other."""
+    """Runs jobs on processes and keeps their folders, one at a time: two clusters would disturb each other."""
 
-    results: Path
+    results_folder: Path
 
     def run(
         self, jobs: Iterable[SeedJob], _seconds: float | None = None
@@ -101,7 +101,7 @@ class ProcessRunner:
         for job in jobs:
             started = time.perf_counter()
             try:
-                run = run_slow_enough(plan_of(job), self.results)
+                run = run_slow_enough(plan_of(job), self.results_folder)
             except RunError as error:
                 yield job, _error_result(job, error)
                 continue
@@ -110,9 +110,9 @@ class ProcessRunner:
             yield job, _summarize_run(job, run, time.perf_counter() - started)
 
 
-def record_seed(job: SeedJob, results: Path) -> RunResult:
-    """Simulate a job into a new folder below `results`."""
-    return simulate_to_verdict(plan_of(job), results)
+def record_seed(job: SeedJob, results_folder: Path) -> RunResult:
+    """Simulate a job into a new folder below `results_folder`."""
+    return simulate_to_verdict(plan_of(job), results_folder)
 
 
 def plan_of(job: SeedJob) -> Plan:

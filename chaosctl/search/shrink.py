@@ -69,13 +69,15 @@ def shrink(
     experiment: Experiment, seed: int, budget: Budget, progress: Callable[[ShrinkResult], None] = lambda _: None
 ) -> ShrinkResult:
     """Return the smallest failing experiment found. Raises BadInput if the original does not fail with `seed`."""
-    return _Shrinker(experiment.model_copy(update={"seed": seed}), budget, progress).run()
+    started_s = time.perf_counter()
+    original_failure = _reproduce(experiment.model_copy(update={"seed": seed}))
+    return _Shrinker(original_failure, budget, started_s, progress).run()
 
 
-def write_file(result: ShrinkResult, results: Path) -> Path:
-    """Write the shrunk experiment below `results`, and return its path."""
+def write_file(result: ShrinkResult, results_folder: Path) -> Path:
+    """Write the shrunk experiment below `results_folder`, and return its path."""
     experiment = result.experiment
-    folder = safe_join(results, safe_name(experiment.name), "shrink")
+    folder = safe_join(results_folder, safe_name(experiment.name), "shrink")
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"seed-{experiment.seed}.toml"
     checks = ", ".join(sorted(result.violated))
@@ -114,17 +116,35 @@ class _RunSummary(NamedTuple):
     steps: list[ScriptStep]
 
 
-class _Shrinker:
-    """Runs the proposals of a `Reduction` within a budget. Creating it reproduces the original failure."""
+def _reproduce(experiment: Experiment) -> ShrinkResult:
+    """Run the original experiment until it fails, and return it as the first result. Raises BadInput otherwise."""
+    plan = _plan(experiment)
+    is_real_system = experiment.system.is_external
+    if not is_real_system:
+        # A run may end too early to prove a failure, such as replicas that never agree again.
+        # `simulate_to_verdict` then extends it, and we shrink that longer plan.
+        plan = simulate_to_verdict(plan, None).plan
 
-    def __init__(self, experiment: Experiment, budget: Budget, progress: Callable[[ShrinkResult], None]) -> None:
-        self._started = time.perf_counter()
+    for _ in range(RUNS_PER_PROPOSAL if is_real_system else 1):
+        summary = _run_on_processes(plan) if is_real_system else _simulate(plan)
+        if summary.violated:
+            return ShrinkResult(_starting_point(plan, summary.violated), summary.violated, summary.why)
+    where = f"in {RUNS_PER_PROPOSAL} runs" if is_real_system else "in simulation"
+    raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {summary.why}")
+
+
+class _Shrinker:
+    """Runs the proposals of a `Reduction` within a budget, and updates `result` as it goes."""
+
+    def __init__(
+        self, result: ShrinkResult, budget: Budget, started_s: float, progress: Callable[[ShrinkResult], None]
+    ) -> None:
+        self._result = result
         self._budget = budget
+        self._started_s = started_s
         self._progress = progress
-        self._is_real_system = experiment.system.is_external
+        self._is_real_system = result.experiment.system.is_external
         self._run_plan = _run_on_processes if self._is_real_system else _simulate
-        self._runs_per_proposal = RUNS_PER_PROPOSAL if self._is_real_system else 1
-        self._result = self._reproduce(experiment)
 
     def run(self) -> ShrinkResult:
         result = self._result
@@ -144,20 +164,6 @@ class _Shrinker:
         self._confirm()
         return result
 
-    def _reproduce(self, experiment: Experiment) -> ShrinkResult:
-        """Run the original experiment until it fails, and return it as the first result. Raises BadInput otherwise."""
-        plan = _plan(experiment)
-        if not self._is_real_system:
-            # A run may end too early to prove a failure, such as replicas that never agree again.
-            # `simulate_to_verdict` then extends it, and we shrink that longer plan.
-            plan = simulate_to_verdict(plan, None).plan
-        for _ in range(self._runs_per_proposal):
-            summary = self._run_plan(plan)
-            if summary.violated:
-                return ShrinkResult(_starting_point(plan, summary.violated), summary.violated, summary.why)
-        where = f"in {self._runs_per_proposal} runs" if self._is_real_system else "in simulation"
-        raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {summary.why}")
-
     def _still_fails(self, proposal: Experiment) -> bool:
         """Return whether a proposal is valid, and fails like the original in a majority of its runs."""
         try:
@@ -165,7 +171,8 @@ class _Shrinker:
             plan = _plan(load(dump(proposal), catalogue()))
         except BadInput:
             return False
-        majority = self._runs_per_proposal // 2 + 1
+
+        majority = RUNS_PER_PROPOSAL // 2 + 1 if self._is_real_system else 1
         failures = passes = 0
         while max(failures, passes) < majority:
             if self._fails_like_original(self._run_within_budget(plan)):
@@ -180,7 +187,7 @@ class _Shrinker:
 
     def _run_within_budget(self, plan: Plan) -> _RunSummary:
         result = self._result
-        result.wall_s = time.perf_counter() - self._started
+        result.wall_s = time.perf_counter() - self._started_s
         if result.runs >= self._budget.runs or result.wall_s > self._budget.seconds:
             raise _BudgetSpentError
         result.runs += 1
@@ -207,7 +214,7 @@ def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
     expect = plan.experiment.expect
     thresholds = [threshold for threshold in expect.thresholds if threshold.metric in violated]
     reduced_expect = expect.model_copy(update={"thresholds": thresholds})
-    return plan.experiment.model_copy(update={"grace": plan.grace, "expect": reduced_expect})
+    return plan.experiment.model_copy(update={"grace": plan.grace_s, "expect": reduced_expect})
 
 
 def _plan(experiment: Experiment) -> Plan:

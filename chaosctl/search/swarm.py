@@ -1,7 +1,7 @@
 """Swarm testing: each seed draws its own faults from those of an experiment, and a value of each key in `[swarm]`.
 
 Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find bugs that runs with all of them hide.
-Most bugs need few faults, but these must fit together. So the draws are biased, each by one of the constants below:
+Most bugs need few faults, but these must fit together. So the draws are biased:
 
 - A seed keeps only a few of the faults.
 - They often begin soon after one another, and hit the same node.
@@ -32,48 +32,11 @@ from chaosctl.node.vocabulary import message_types
 FieldChanges = dict[str, object]
 """New values for the fields of a fault, by field name."""
 
-# Each seed picks one of these as its probability of keeping a fault. Faults without a start time always stay.
-KEEP_PROBABILITIES = (0.15, 0.3, 0.5)
-
-# Operator commands, such as promoting a standby, are kept more often. They ask the system to do something, and a seed
-# without them would not test that.
-P_KEEP_OPERATOR = 0.75
-
-# Faults start between the file's first fault and this share of the workload's duration.
-MAX_START_SHARE = 0.8
-
-# A fault may start shortly after a moment that all faults of the seed share.
-P_CLUSTERED = 0.5
-MEAN_CLUSTER_OFFSET_S = 0.05
-
-# All faults with a random target may hit the same node.
-P_SAME_NODE = 0.5
-
-# A repeated fault may start again shortly after its previous occurrence ends.
-P_REPEAT_AFTER_END = 0.5
-MEAN_REPEAT_GAP_S = 0.1
-
-# A crash may wait for one of its node's next points, such as the one between a sync and a reply.
-P_CRASH_AT_POINT = 0.5
-MAX_POINTS_AHEAD = 20
-
-# A link fault may affect every message of one type or node, instead of a share of all messages.
-P_NARROW = 0.5
-
-# The longest delay of a narrowed fault: from a few round trips to more than most timeouts.
-NARROW_DELAY_S = Range(0.01, 0.6)
-
-# Durations are scaled up or down by at most this factor, to fall on both sides of the system's timeouts.
-MAX_TIME_FACTOR = 4.0
-
-# Other numbers, such as probabilities, are only scaled down, so that they stay valid.
-MAX_WEAKENING_FACTOR = 2.0
-
 
 def draw_experiment(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with this seed's faults. Thresholds are dropped: they describe the original faults."""
     if experiment.swarm:
-        experiment = _choose_values(experiment, seed)
+        experiment = _with_drawn_values(experiment, seed)
     faults = list(_draw_faults(experiment, random_stream(seed, "swarm")))
     expect = experiment.expect.model_copy(update={"thresholds": []})
     # A stepwise run waits for recovery after each fault. That would undo the close timing that we have just drawn.
@@ -86,7 +49,7 @@ def load_cached(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
     return load(text, catalogue(), overrides=overrides)
 
 
-def _choose_values(experiment: Experiment, seed: int) -> Experiment:
+def _with_drawn_values(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with one value for each key that [swarm] lists.
 
     Each listed value is valid alone, but two of them may contradict each other. Then we apply the choices one by one,
@@ -104,6 +67,13 @@ def _choose_values(experiment: Experiment, seed: int) -> Experiment:
             load_cached(text, (*compatible, choice))
             compatible = (*compatible, choice)
     return load_cached(text, compatible)
+
+
+# All faults with a random target may hit the same node.
+P_SAME_NODE = 0.5
+
+# A link fault may affect every message of one type or node, instead of a share of all messages.
+P_NARROW = 0.5
 
 
 def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
@@ -140,6 +110,17 @@ def _is_active_from_start(fault: FaultTable) -> bool:
     return fault.at is None and fault.after is None and fault.when is None
 
 
+# Which faults a seed keeps.
+
+
+# Each seed picks one of these as its probability of keeping a fault. Faults without a start time always stay.
+KEEP_PROBABILITIES = (0.15, 0.3, 0.5)
+
+# Operator commands, such as promoting a standby, are kept more often. They ask the system to do something, and a seed
+# without them would not test that.
+P_KEEP_OPERATOR = 0.75
+
+
 def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTable]:
     """Return the faults that a seed keeps, in the order of the file. At least one optional fault stays."""
     p_keep_fault = random.choice(KEEP_PROBABILITIES)
@@ -152,6 +133,21 @@ def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTa
     if optional and not chosen:
         chosen.append(random.choice(optional))
     return [fault for fault in faults if _is_active_from_start(fault) or fault in chosen]
+
+
+# When they start.
+
+
+# Faults start between the file's first fault and this share of the workload's duration.
+MAX_START_SHARE = 0.8
+
+# A fault may start shortly after a moment that all faults of the seed share.
+P_CLUSTERED = 0.5
+MEAN_CLUSTER_OFFSET_S = 0.05
+
+# A crash may wait for one of its node's next points, such as the one between a sync and a reply.
+P_CRASH_AT_POINT = 0.5
+MAX_POINTS_AHEAD = 20
 
 
 class _StartTimes:
@@ -187,6 +183,20 @@ def _draw_start(fault: FaultTable, experiment: Experiment, start_times: _StartTi
     return changes
 
 
+# How strong they are.
+
+
+# Durations are scaled up or down by at most this factor, to fall on both sides of the system's timeouts.
+MAX_TIME_FACTOR = 4.0
+
+# Other numbers, such as probabilities, are only scaled down, so that they stay valid.
+MAX_WEAKENING_FACTOR = 2.0
+
+# A repeated fault may start again shortly after its previous occurrence ends.
+P_REPEAT_AFTER_END = 0.5
+MEAN_REPEAT_GAP_S = 0.1
+
+
 def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
     """Return random new values for a fault's durations and other numbers, by field name."""
     changes: FieldChanges = {}
@@ -205,11 +215,17 @@ def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
     return changes
 
 
+# Which messages a narrowed link fault hits.
+
+
+# The longest delay of a narrowed fault: from a few round trips to more than most timeouts.
+NARROW_DELAY_S = Range(0.01, 0.6)
+
+
 def _draw_scope(fault: LinkFault, node: str, message_names: Sequence[str], random: Random) -> FieldChanges:
     """Return the field changes that aim a fault at one message type, one node, or both."""
-    if (
-        fault.match is not None or fault.message is not None or fault.target is not None
-    ):  # The file has already aimed it.
+    is_aimed_by_file = fault.match is not None or fault.message is not None or fault.target is not None
+    if is_aimed_by_file:
         return {}
     changes: FieldChanges = {}
     affects_clients = any(means_clients(word) for word in (fault.source, fault.dest) if isinstance(word, str))

@@ -176,14 +176,14 @@ def sweep(
     experiment: Experiment,
     options: SweepOptions,
     workers: JobRunner[SeedJob, SeedResult],
-    results: Path,
+    results_folder: Path,
     progress: Callable[[Sweep], None],
 ) -> Sweep:
-    """Run the seeds that the log below `results` does not have yet.
+    """Run the seeds that the log below `results_folder` does not have yet.
 
     Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
-    log = SeedsLog(results, experiment.name, dump(experiment), swarm=options.swarm)
+    log = SeedsLog(results_folder, experiment.name, dump(experiment), swarm=options.swarm)
     resumed = [result for result in log.resume() if options.includes(result.seed)]
     state = Sweep(experiment, options, results=resumed, resumed_count=len(resumed))
     if options.until_fail and state.has_failed:
@@ -204,21 +204,23 @@ def sweep(
     return state
 
 
-def keep_failures(state: Sweep, results: Path) -> dict[str, Path]:
-    """Return a run folder for the first seed of each failure group. Simulations are repeated below `results`."""
-    return {name: _run_folder(state, group[0], results) for name, group in state.failure_groups().items()}
+def keep_failures(state: Sweep, results_folder: Path) -> dict[str, Path]:
+    """Return a run folder for the first seed of each failure group. Simulations are repeated to write one."""
+    return {
+        name: _find_or_record_run(state, group[0], results_folder) for name, group in state.failure_groups().items()
+    }
 
 
-def keep_worst(state: Sweep, results: Path) -> Path | None:
+def keep_worst(state: Sweep, results_folder: Path) -> Path | None:
     """Return the folder of the run with the worst verdict, and among those the lowest availability.
 
-    A simulation is repeated into a folder below `results`, unless the user has interrupted the sweep.
+    A simulation is repeated into a folder below `results_folder`, unless the user has interrupted the sweep.
     """
     candidates = state.with_verdict("fail") or state.with_verdict("unknown") or state.with_verdict("pass")
     if not candidates or state.is_interrupted:
         return None
     worst = min(candidates, key=lambda result: (result.metrics.get("availability/all", 1.0), result.seed))
-    return _run_folder(state, worst, results)
+    return _find_or_record_run(state, worst, results_folder)
 
 
 def is_failure(result: SeedResult | JobFailure) -> bool:
@@ -256,12 +258,12 @@ def _record_result(state: Sweep, log: SeedsLog, job: SeedJob, result: SeedResult
         raise RunError(f"{state.experiment.name}: {crashes}: {result.reason}")
 
 
-def _run_folder(state: Sweep, result: SeedResult, results: Path) -> Path:
-    """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results`."""
+def _find_or_record_run(state: Sweep, result: SeedResult, results_folder: Path) -> Path:
+    """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results_folder`."""
     if result.folder:
         return Path(result.folder)
     job = SeedJob(dump(state.experiment), result.seed, state.options.swarm)
-    folder = record_seed(job, results).folder
+    folder = record_seed(job, results_folder).folder
     assert folder is not None, "a recorded run has a folder"
     return folder
 

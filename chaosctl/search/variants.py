@@ -53,17 +53,17 @@ def list_variants(
     varied: Sequence[str],
     commands: Sequence[str] = (),
     *,
-    program: str = "system.command",
+    program_key: str = "system.command",
 ) -> list[Variant]:
     """Return the columns in order, or raise BadInput.
 
     `broken` names broken variants, which follow a column for the correct system. `varied` has entries such as
-    `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program, and `program` is the key
-    that they override.
+    `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program, which
+    override `program_key`.
     """
     dimensions: list[_Dimension] = []
     if commands:
-        dimensions.append(_command_dimension(commands, program))
+        dimensions.append(_command_dimension(commands, program_key))
     if broken:
         dimensions.append(_broken_dimension(broken))
     dimensions += _key_dimensions(varied)
@@ -90,7 +90,7 @@ def _plain_variants(names: Sequence[str]) -> list[Variant]:
 def _command_dimension(commands: Sequence[str], key: str) -> _Dimension:
     """Return one choice per command, labelled "old", "new", "new 2" and so on."""
     labels = ["old", "new", *(f"new {number}" for number in range(2, len(commands)))]
-    return [_choice(label, f"{key}={_argv(command)}") for label, command in zip(labels, commands, strict=False)]
+    return [_choice(label, f"{key}={_argv_as_toml(command)}") for label, command in zip(labels, commands, strict=False)]
 
 
 def _broken_dimension(names: Sequence[str]) -> _Dimension:
@@ -131,7 +131,7 @@ def _split_values(text: str) -> list[str]:
     return [toml_text(value) for value in parsed]
 
 
-def _argv(command: str) -> str:
+def _argv_as_toml(command: str) -> str:
     """Split a command as a shell would, and return the arguments as a TOML array."""
     try:
         words = shlex.split(command)

@@ -1,67 +1,28 @@
-"""Labels for AMQP 0-9-1 with RabbitMQ's publisher confirms: https://www.rabbitmq.com/amqp-0-9-1-reference.
+"""Labels for AMQP 0-9-1 with RabbitMQ's publisher confirms. A fault can aim at a message by its label.
 
-A connection carries several *channels*. A publish or a delivery is a method frame, a header frame and body frames, with
-frames of other channels in between. They count as one message, which ends with the last of them. It is named after its
-*route*: the AMQP exchange and the routing key, as in `publish shop/orders`.
+    the client sends     the broker sends     label
+    publish, with body                        publish shop/orders
+                         ack of tag 1         answer to publish shop/orders
+                         deliver, with body   deliver shop/orders
+    ack of tag 1                              ack shop/orders
 
-To *settle* a message is to ack, nack or reject it. Such a frame has only the message's *delivery tag*, which counts
-from 1 in each channel. So the parser remembers unsettled messages, to give an ack the route and the IDs of its message.
-
-A *label* is the name by which a fault can aim at a message. The *IDs* are those of clients' requests,
-which a report follows through the application. Two words have a second meaning in this package: `Meaning.exchange` is a
-number that related messages share, and a `Frame` is a whole message. Neither is AMQP's.
+To *settle* a message is to ack, nack or reject it. That names the message only by its *tag*, which counts from 1 in
+each channel of the connection. So the parser remembers unsettled messages. An ack then gets the label of its message,
+and the request IDs that were in its body. `amqp_wire.py` reads the bytes.
 """
 
-import struct
 from dataclasses import dataclass, field
 from itertools import count, takewhile
 
-from chaosctl.traffic.labels import AnswerKind, LabelList, Meaning, mask_name
+from chaosctl.traffic import amqp_wire as wire
+from chaosctl.traffic.amqp_wire import Delivery, Method, Settlement
+from chaosctl.traffic.labels import AnswerKind, LabelList, Meaning
 from chaosctl.traffic.stream import MAX_TABLE_ENTRIES, ByteStream, Parsing, Unreadable, check_table_size
 
-PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
-FRAME_HEADER = struct.Struct(">BHI")
-"""The kind of a frame, its channel and the size of its payload."""
-
-FRAME_END = b"\xce"
-
-# Kinds of frames.
-METHOD_FRAME = 1
-HEADER_FRAME = 2
-BODY_FRAME = 3
-HEARTBEAT_FRAME = 8
-
-Method = tuple[int, int]
-"""The numbers of a class and of its method."""
-
-CHANNEL_CLOSE_OK = (20, 41)
-CONFIRM_SELECT = (85, 10)
-PUBLISH = (60, 40)
-RETURN = (60, 50)
-DELIVER = (60, 60)
-GET = (60, 70)
-GET_OK = (60, 71)
-GET_EMPTY = (60, 72)
-ACK = (60, 80)
-REJECT = (60, 90)
-NACK = (60, 120)
-TX_SELECT = (90, 10)
-TX_COMMIT = (90, 20)
-TX_COMMIT_OK = (90, 21)
-TX_ROLLBACK = (90, 30)
-TX_ROLLBACK_OK = (90, 31)
-
-SETTLEMENTS = {ACK: "ack", REJECT: "reject", NACK: "nack"}
-
-METHODS_WITH_CONTENT = (PUBLISH, RETURN, DELIVER, GET_OK)
-
-METHOD_ID_BYTES = 4
-TAG_BYTES = 8
-RESERVED_BYTES = 2
-"""The arguments of a publish or a get start with an unused field of this size, and those of a return with a code."""
+SETTLEMENT_VERBS = {wire.ACK: "ack", wire.REJECT: "reject", wire.NACK: "nack"}
 
 OVERLAP_BYTES = 256
-"""This much of a frame is searched again with the next, for an ID that lies across both."""
+"""This much of a body frame is searched again with the next, for an ID that lies across both."""
 
 
 @dataclass
@@ -70,10 +31,10 @@ class Message:
 
     meaning: Meaning = field(default_factory=Meaning)
     route: str = ""
+    """For a delivery, the route that the label of its ack repeats."""
     ids: frozenset[str] = frozenset()
-    """The followed request IDs in its frames so far."""
-    missing_bytes: int = 0
-    """How much of its body is still to come."""
+    """The IDs of clients' requests in its frames so far."""
+    missing_body_bytes: int = 0
     overlap: bytes = b""
     """The end of its previous body frame."""
 
@@ -82,72 +43,36 @@ class Message:
 class Channel:
     """What labels depend on, within one channel."""
 
+    id: int
     next_publish_tag: int | None = None
     """None without publisher confirms."""
-    transaction: LabelList | None = None
-    """The writes since the last commit or rollback. None unless the channel uses transactions."""
-    transaction_number: int = 0
+    transaction_writes: LabelList | None = None
+    """The publishes and acks since the last commit or rollback. None unless the channel uses transactions."""
+    transaction_exchange: int = 0
     """The `Meaning.exchange` that they share."""
-    request: Meaning = field(default_factory=Meaning)
+    last_request: Meaning = field(default_factory=Meaning)
     """The latest get, commit or rollback."""
 
-
-class UnsettledMessages:
-    """The messages of one direction that await an ack, by channel and delivery tag."""
-
-    def __init__(self) -> None:
-        self._channels: dict[int, dict[int, Message]] = {}
-        self._size = 0
-
-    def add(self, channel: int, tag: int, message: Message) -> None:
-        messages = self._channels.setdefault(channel, {})
-        if tag not in messages:
-            self._size += 1
-        messages[tag] = message
-        # Other full tables make the connection unreadable. This one fills up in normal use, because a consumer with
-        # automatic acks never settles anything. So we forget the oldest message of the fullest channel.
-        if self._size > MAX_TABLE_ENTRIES:
-            fullest = max(self._channels.values(), key=len)
-            oldest_tag = next(iter(fullest))
-            del fullest[oldest_tag]
-            self._size -= 1
-
-    def settle(self, channel: int, method: Method, arguments: bytes) -> Message:
-        """Remove what an ack, nack or reject refers to. Return the last of those messages, with the IDs of all."""
-        messages = self._channels.get(channel, {})
-        last_tag = int.from_bytes(arguments[:TAG_BYTES])
-        # With the flag "multiple", an ack or a nack settles all messages up to its tag. A reject has no such flag.
-        is_multiple = method != REJECT and arguments[TAG_BYTES] & 1
-        if not is_multiple:
-            tags = [last_tag]
-        elif last_tag == 0:  # Stands for all outstanding messages.
-            tags = list(messages)
-        else:
-            tags = list(takewhile(lambda tag: tag <= last_tag, messages))
-
-        settled = [messages.pop(tag) for tag in tags if tag in messages]
-        self._size -= len(settled)
-        if not settled:
-            return Message()
-        ids = frozenset(request_id for message in settled for request_id in message.ids)
-        return Message(settled[-1].meaning, settled[-1].route, ids)
-
-    def close(self, channel: int) -> None:
-        self._size -= len(self._channels.pop(channel, {}))
+    def add_write(self, label: str, exchange: int) -> Meaning:
+        """Return the meaning of a publish or an ack. It commits at once, unless it joins the channel's transaction."""
+        if self.transaction_writes is None:
+            return Meaning(label, exchange, commits=True)
+        self.transaction_writes.add(label)
+        return Meaning(label, self.transaction_exchange)
 
 
 class AmqpParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
-        self._exchange_numbers = count(1)  # For `Meaning.exchange`, which has nothing to do with AMQP's exchanges.
+        self._exchanges = count(1)  # For `Meaning.exchange`, the number that links a message to its answer.
         self._channels: dict[int, Channel] = {}
         self._published = UnsettledMessages()
         self._delivered = UnsettledMessages()
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
-        header = yield from stream.read(len(PROTOCOL_HEADER))
-        if header != PROTOCOL_HEADER:
+        header = yield from stream.read(len(wire.PROTOCOL_HEADER))
+        if header != wire.PROTOCOL_HEADER:
             raise Unreadable("unknown protocol")
         stream.end_message()
         yield from self._read_messages(stream, from_client=True)
@@ -156,34 +81,28 @@ class AmqpParser:
         yield from self._read_messages(stream, from_client=False)
 
     def _read_messages(self, stream: ByteStream, *, from_client: bool) -> Parsing[None]:
-        """Read the frames of one direction, and end a message whenever its last frame has come.
-
-        A method without content is a whole message. After any other, a header frame gives the size of the body, and
-        body frames follow until that size is reached.
-        """
-        incomplete_messages: dict[int, Message] = {}  # By channel.
+        """Read the frames of one direction, and end a message whenever its last frame has come."""
+        incomplete_by_channel: dict[int, Message] = {}
         while True:
-            header = yield from stream.read(FRAME_HEADER.size)
-            kind, channel_id, size = FRAME_HEADER.unpack(header)
-            payload = yield from _read_payload(stream, kind, size)
+            frame = yield from wire.read_frame(stream)
 
-            message = incomplete_messages.pop(channel_id, None) or Message()
+            message = incomplete_by_channel.pop(frame.channel_id, None) or Message()
             awaits_header = False
-            if kind == METHOD_FRAME:
-                method = (int.from_bytes(payload[:2]), int.from_bytes(payload[2:METHOD_ID_BYTES]))
-                message = self._on_method(channel_id, method, payload[METHOD_ID_BYTES:], from_client=from_client)
-                awaits_header = method in METHODS_WITH_CONTENT
-            elif kind == HEADER_FRAME:
-                message.missing_bytes = int.from_bytes(payload[4:12])  # After the class and an unused field.
+            if frame.type == wire.METHOD_FRAME:
+                method, arguments = wire.split_method(frame.payload)
+                message = self._on_method(frame.channel_id, method, arguments, from_client=from_client)
+                awaits_header = method in wire.METHODS_WITH_CONTENT
+            elif frame.type == wire.HEADER_FRAME:
+                message.missing_body_bytes = wire.body_size(frame.payload)
             else:
-                message.missing_bytes -= size
-            message.ids |= stream.ids.find(message.overlap + payload)
+                message.missing_body_bytes -= frame.size
+            message.ids |= stream.ids.find(message.overlap + frame.payload)
 
-            if awaits_header or message.missing_bytes > 0:
-                message.overlap = payload[-OVERLAP_BYTES:] if kind == BODY_FRAME else b""
-                incomplete_messages[channel_id] = message
-                check_table_size(incomplete_messages, "channels")
-            elif message.meaning.label or not incomplete_messages:
+            if awaits_header or message.missing_body_bytes > 0:
+                message.overlap = frame.payload[-OVERLAP_BYTES:] if frame.type == wire.BODY_FRAME else b""
+                incomplete_by_channel[frame.channel_id] = message
+                check_table_size(incomplete_by_channel, "channels")
+            elif message.meaning.label or not incomplete_by_channel:
                 # The stream counts all bytes since the last `end_message` as one message. So a frame without a label,
                 # such as a heartbeat, must not end one while another channel's message is incomplete. That message
                 # would lose its start, and a fault would miss its first frames.
@@ -191,113 +110,127 @@ class AmqpParser:
 
     def _on_method(self, channel_id: int, method: Method, arguments: bytes, *, from_client: bool) -> Message:
         """Return the message that a method frame begins, and update the state of its channel."""
-        if method == CHANNEL_CLOSE_OK:  # The next channel with this ID counts its tags from 1 again.
+        if method == wire.CHANNEL_CLOSE_OK:  # The next channel with this ID counts its tags from 1 again.
             self._channels.pop(channel_id, None)
-            self._published.close(channel_id)
-            self._delivered.close(channel_id)
+            self._published.forget_channel(channel_id)
+            self._delivered.forget_channel(channel_id)
             return Message()
-        self._channels.setdefault(channel_id, Channel())
-        check_table_size(self._channels, "channels")
-        handle = self._on_client_method if from_client else self._on_server_method
-        return handle(channel_id, method, arguments)
 
-    def _on_client_method(self, channel_id: int, method: Method, arguments: bytes) -> Message:
-        channel = self._channels[channel_id]
-        if method == PUBLISH:
-            return self._on_publish(channel_id, arguments)
-        if method in SETTLEMENTS:
-            message = self._delivered.settle(channel_id, method, arguments)
-            label = f"{SETTLEMENTS[method]} {message.route}".rstrip()
-            message.meaning = _write_meaning(channel, label, message.meaning.exchange)
-            return message
-        if method == GET:
-            queue, _ = _split_string(arguments[RESERVED_BYTES:])
-            channel.request = Meaning(f"get {mask_name(queue)}", next(self._exchange_numbers))
-            return Message(channel.request)
-        if method in (TX_SELECT, TX_COMMIT, TX_ROLLBACK):
-            return self._on_transaction_boundary(channel, method)
-        if method == CONFIRM_SELECT and channel.next_publish_tag is None:
-            channel.next_publish_tag = 1
+        channel = self._channels.setdefault(channel_id, Channel(channel_id))
+        check_table_size(self._channels, "channels")
+        if from_client:
+            return self._on_client_method(channel, method, arguments)
+        return self._on_server_method(channel, method, arguments)
+
+    # From the client
+
+    def _on_client_method(self, channel: Channel, method: Method, arguments: bytes) -> Message:
+        match method:
+            case wire.PUBLISH:
+                return self._on_publish(channel, wire.route_of_publish(arguments))
+            case wire.ACK | wire.NACK | wire.REJECT:
+                message = self._delivered.settle(channel.id, wire.parse_settlement(method, arguments))
+                label = f"{SETTLEMENT_VERBS[method]} {message.route}".rstrip()
+                message.meaning = channel.add_write(label, message.meaning.exchange)
+                return message
+            case wire.GET:
+                channel.last_request = Meaning(f"get {wire.queue_of_get(arguments)}", next(self._exchanges))
+                return Message(channel.last_request)
+            case wire.TX_SELECT | wire.TX_COMMIT | wire.TX_ROLLBACK:
+                return self._on_transaction_boundary(channel, method)
+            case wire.CONFIRM_SELECT if channel.next_publish_tag is None:
+                channel.next_publish_tag = 1
         return Message()
 
-    def _on_publish(self, channel_id: int, arguments: bytes) -> Message:
+    def _on_publish(self, channel: Channel, route: str) -> Message:
         """Return the message of a publish. With publisher confirms, remember it until the broker acks its tag."""
-        channel = self._channels[channel_id]
-        route = _read_route(arguments[RESERVED_BYTES:])
-        message = Message(_write_meaning(channel, f"publish {route}", next(self._exchange_numbers)))
+        message = Message(channel.add_write(f"publish {route}", next(self._exchanges)))
         if channel.next_publish_tag is not None:
-            self._published.add(channel_id, channel.next_publish_tag, message)
+            self._published.add(channel.id, channel.next_publish_tag, message)
             channel.next_publish_tag += 1
         return message
 
     def _on_transaction_boundary(self, channel: Channel, method: Method) -> Message:
         """End the current transaction, if there is one. In AMQP, the next one begins at once."""
         message = Message()
-        if method != TX_SELECT and channel.transaction is not None:
-            label = channel.transaction.label_for("commit" if method == TX_COMMIT else "rollback")
-            commits = method == TX_COMMIT and bool(channel.transaction.labels)
-            channel.request = message.meaning = Meaning(label, channel.transaction_number, commits)
-        channel.transaction = LabelList()
-        channel.transaction_number = next(self._exchange_numbers)
+        writes = channel.transaction_writes
+        if method != wire.TX_SELECT and writes is not None:
+            is_commit = method == wire.TX_COMMIT
+            label = writes.label_for("commit" if is_commit else "rollback")
+            message.meaning = Meaning(label, channel.transaction_exchange, commits=is_commit and bool(writes.labels))
+            channel.last_request = message.meaning
+
+        channel.transaction_writes = LabelList()
+        channel.transaction_exchange = next(self._exchanges)
         return message
 
-    def _on_server_method(self, channel_id: int, method: Method, arguments: bytes) -> Message:
-        request = self._channels[channel_id].request
+    # From the broker
+
+    def _on_server_method(self, channel: Channel, method: Method, arguments: bytes) -> Message:
         message = Message()
-        if method == DELIVER:
-            _consumer, delivery = _split_string(arguments)
-            message = self._on_delivery(channel_id, delivery)
-            message.meaning = Meaning(f"deliver {message.route}", next(self._exchange_numbers))
-        elif method == GET_OK:
-            message = self._on_delivery(channel_id, arguments)
-            message.meaning = request.answer()
-        elif method == GET_EMPTY:
-            message.meaning = request.answer(AnswerKind.EMPTY)
-        elif method in (TX_COMMIT_OK, TX_ROLLBACK_OK):
-            message.meaning = request.answer()
-        elif method in (ACK, NACK):
-            message = self._published.settle(channel_id, method, arguments)
-            message.meaning = message.meaning.answer(AnswerKind.OK if method == ACK else AnswerKind.ERROR)
-        elif method == RETURN:
-            _reason, route = _split_string(arguments[RESERVED_BYTES:])
-            message.meaning = Meaning(f"return {_read_route(route)}", next(self._exchange_numbers))
+        match method:
+            case wire.DELIVER:
+                message = self._on_delivery(channel, wire.parse_delivery(method, arguments))
+                message.meaning = Meaning(f"deliver {message.route}", next(self._exchanges))
+            case wire.GET_OK:
+                message = self._on_delivery(channel, wire.parse_delivery(method, arguments))
+                message.meaning = channel.last_request.answer()
+            case wire.GET_EMPTY:
+                message.meaning = channel.last_request.answer(AnswerKind.EMPTY)
+            case wire.TX_COMMIT_OK | wire.TX_ROLLBACK_OK:
+                message.meaning = channel.last_request.answer()
+            case wire.ACK | wire.NACK:
+                message = self._published.settle(channel.id, wire.parse_settlement(method, arguments))
+                message.meaning = message.meaning.answer(AnswerKind.OK if method == wire.ACK else AnswerKind.ERROR)
+            case wire.RETURN:
+                message.meaning = Meaning(f"return {wire.route_of_return(arguments)}", next(self._exchanges))
         return message
 
-    def _on_delivery(self, channel_id: int, arguments: bytes) -> Message:
-        """Return a message that the broker hands to a consumer, and remember it until the consumer settles it."""
-        message = Message(route=_read_route(arguments[TAG_BYTES + 1 :]))  # After the tag and the flag "redelivered".
-        self._delivered.add(channel_id, int.from_bytes(arguments[:TAG_BYTES]), message)
+    def _on_delivery(self, channel: Channel, delivery: Delivery) -> Message:
+        """Return a new message, and remember it until the consumer settles it."""
+        message = Message(route=delivery.route)
+        self._delivered.add(channel.id, delivery.tag, message)
         return message
 
 
-def _read_payload(stream: ByteStream, kind: int, size: int) -> Parsing[bytes]:
-    if kind not in (METHOD_FRAME, HEADER_FRAME, BODY_FRAME, HEARTBEAT_FRAME):
-        raise ValueError("no kind of frame")
-    payload = yield from stream.read(size)
-    last_byte = yield from stream.read(1)
-    if last_byte != FRAME_END:
-        raise ValueError("no end of frame")
-    return payload
+class UnsettledMessages:
+    """The messages of one direction that await an ack, by channel and tag."""
 
+    def __init__(self) -> None:
+        self._by_channel: dict[int, dict[int, Message]] = {}
+        self._count = 0
 
-def _write_meaning(channel: Channel, label: str, exchange: int) -> Meaning:
-    """Return the meaning of a publish or an ack. It commits at once, unless it joins the channel's transaction."""
-    if channel.transaction is None:
-        return Meaning(label, exchange, commits=True)
-    channel.transaction.add(label)
-    return Meaning(label, channel.transaction_number)
+    def add(self, channel_id: int, tag: int, message: Message) -> None:
+        """Remember a message. The parser adds the IDs in its body later, to this same object."""
+        by_tag = self._by_channel.setdefault(channel_id, {})
+        if tag not in by_tag:
+            self._count += 1
+        by_tag[tag] = message
 
+        # Other full tables make the connection unreadable. This one fills up in normal use, because a consumer with
+        # automatic acks never settles anything. So we forget the oldest message of the fullest channel.
+        if self._count > MAX_TABLE_ENTRIES:
+            fullest = max(self._by_channel.values(), key=len)
+            oldest_tag = next(iter(fullest))
+            del fullest[oldest_tag]
+            self._count -= 1
 
-def _read_route(arguments: bytes) -> str:
-    """Return "exchange/key" from the two strings at the start of `arguments`. The default exchange has no name."""
-    exchange, rest = _split_string(arguments)
-    key, _ = _split_string(rest)
-    if key.startswith(b"amq."):  # The broker made up this name, in base64.
-        key = b"amq.*"
-    return "/".join(mask_name(name) for name in (exchange, key) if name)
+    def settle(self, channel_id: int, settlement: Settlement) -> Message:
+        """Remove what an ack, nack or reject refers to. Return the last of those messages, with the IDs of all."""
+        by_tag = self._by_channel.get(channel_id, {})
+        if settlement.covers_all:
+            tags = list(by_tag)
+        elif settlement.is_multiple:
+            tags = list(takewhile(lambda tag: tag <= settlement.tag, by_tag))
+        else:
+            tags = [settlement.tag]
 
+        settled = [by_tag.pop(tag) for tag in tags if tag in by_tag]
+        self._count -= len(settled)
+        if not settled:
+            return Message()
+        ids = frozenset(request_id for message in settled for request_id in message.ids)
+        return Message(settled[-1].meaning, settled[-1].route, ids)
 
-def _split_string(data: bytes) -> tuple[bytes, bytes]:
-    """Return a short string, and the bytes after it."""
-    end = 1 + data[0]
-    return data[1:end], data[end:]
+    def forget_channel(self, channel_id: int) -> None:
+        self._count -= len(self._by_channel.pop(channel_id, {}))

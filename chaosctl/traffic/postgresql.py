@@ -35,7 +35,7 @@ SSL_REQUEST = 80877103
 GSS_REQUEST = 80877104
 
 MESSAGE_HEADER = struct.Struct(">BI")
-"""Every later message starts with its kind and its size. The size counts its own four bytes."""
+"""Every later message starts with its type and its size. The size counts its own four bytes."""
 SIZE_BYTES = 4
 
 # From the client.
@@ -57,6 +57,7 @@ EMPTY_QUERY = ord("I")
 ERROR = ord("E")
 READY_FOR_QUERY = ord("Z")
 NOTIFICATION = ord("A")
+STATEMENT_ENDS = (COMMAND_COMPLETE, PORTAL_SUSPENDED, EMPTY_QUERY, ERROR)
 
 # Values within messages.
 ENCRYPTION_DECLINED = b"N"
@@ -65,9 +66,9 @@ TARGET_STATEMENT = b"S"  # In Close: the name is that of a prepared statement, n
 
 
 class Request(NamedTuple):
-    """A message that awaits an answer. For all kinds but Execute, the answer ends with ReadyForQuery."""
+    """A message that awaits an answer. For all types but Execute, the answer ends with ReadyForQuery."""
 
-    kind: int
+    message_type: int
     meaning: Meaning
 
 
@@ -80,17 +81,17 @@ class PostgreSqlParser:
         self._prepared: dict[bytes, sql.Statement] = {}
         self._portals: dict[bytes, sql.Statement] = {}
         self._unanswered: deque[Request] = deque()
-        self._query_outcome = AnswerKind.OK  # Of the simple query that is being answered.
+        self._simple_query_outcome = AnswerKind.OK  # So far.
         self._notification_count = 0
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
         yield from self._read_startup(stream)
         while True:
-            kind, body = yield from _read_message(stream)
-            if kind in (PARSE, BIND, DESCRIBE, CLOSE):  # These belong to the Execute that follows.
-                self._on_definition(kind, body)
+            message_type, body = yield from _read_message(stream)
+            if message_type in (PARSE, BIND, DESCRIBE, CLOSE):  # These belong to the Execute that follows.
+                self._on_definition(message_type, body)
             else:
-                stream.end_message(self._on_request(kind, body))
+                stream.end_message(self._on_request(message_type, body))
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
@@ -102,13 +103,13 @@ class PostgreSqlParser:
                     raise Unreadable("TLS")
                 continue
 
-            kind, body = yield from _read_message(stream)
-            if kind == READY_FOR_QUERY:
+            message_type, body = yield from _read_message(stream)
+            if message_type == READY_FOR_QUERY:
                 stream.end_message(self._on_ready(body))
-            elif kind == NOTIFICATION:
+            elif message_type == NOTIFICATION:
                 stream.end_message(self._on_notification(body))
-            elif kind in (COMMAND_COMPLETE, PORTAL_SUSPENDED, EMPTY_QUERY, ERROR) and self._unanswered:
-                self._on_result(stream, kind, body)
+            elif message_type in STATEMENT_ENDS and self._unanswered:
+                self._on_statement_end(stream, message_type, body)
 
     def _read_startup(self, stream: ByteStream) -> Parsing[None]:
         """Read the client's first message, and any requests for encryption that come before it."""
@@ -127,56 +128,60 @@ class PostgreSqlParser:
             raise Unreadable("logical replication")
         stream.end_message()
 
-    def _on_definition(self, kind: int, body: bytes) -> None:
+    def _on_definition(self, message_type: int, body: bytes) -> None:
         """Track the statements and portals, so that an Execute can be traced back to its SQL."""
-        if kind == PARSE:
-            query = body.split(b"\0", 2)[1]
-            self._prepared[_read_name(body)] = sql.scan(query, sql.POSTGRESQL)[0]
+        if message_type == PARSE:
+            query = body.split(b"\0", 2)[1]  # After the name of the statement.
+            self._prepared[_parse_name(body)] = sql.scan(query, sql.POSTGRESQL)[0]
             check_table_size(self._prepared, "prepared statements")
-        elif kind == BIND:
+        elif message_type == BIND:
             _portal, _, after_portal = body.partition(b"\0")
-            statement = self._prepared.get(_read_name(after_portal), sql.UNKNOWN_STATEMENT)
-            self._portals[_read_name(body)] = statement
+            statement = self._prepared.get(_parse_name(after_portal), sql.UNKNOWN_STATEMENT)
+            self._portals[_parse_name(body)] = statement
             check_table_size(self._portals, "portals")
-        elif kind == CLOSE:
-            table = self._prepared if body.startswith(TARGET_STATEMENT) else self._portals
-            table.pop(_read_name(body[1:]), None)
+        elif message_type == CLOSE:
+            definitions = self._prepared if body.startswith(TARGET_STATEMENT) else self._portals
+            definitions.pop(_parse_name(body[1:]), None)
 
-    def _on_request(self, kind: int, body: bytes) -> Meaning:
+    def _on_request(self, message_type: int, body: bytes) -> Meaning:
         """Return the meaning of a client's message, and remember the message if the server will answer it."""
         meaning = Meaning()
-        if kind == QUERY:
+        if message_type == QUERY:
             meaning = self._transactions.execute(sql.scan(body, sql.POSTGRESQL))
-        elif kind == EXECUTE:
-            statement = self._portals.get(_read_name(body), sql.UNKNOWN_STATEMENT)
+        elif message_type == EXECUTE:
+            statement = self._portals.get(_parse_name(body), sql.UNKNOWN_STATEMENT)
             meaning = self._transactions.execute([statement])
-        elif kind in (COPY_DONE, COPY_FAIL) and self._unanswered and self._unanswered[-1].kind == SYNC:
+        elif message_type in (COPY_DONE, COPY_FAIL) and self._is_last_request_sync():
             self._unanswered.pop()  # The server ignores a Sync during COPY.
 
-        if kind in (QUERY, EXECUTE, SYNC, FUNCTION_CALL):
-            self._unanswered.append(Request(kind, meaning))
+        if message_type in (QUERY, EXECUTE, SYNC, FUNCTION_CALL):
+            self._unanswered.append(Request(message_type, meaning))
             check_table_size(self._unanswered, "unanswered requests")
         return meaning
 
-    def _on_result(self, stream: ByteStream, kind: int, tag: bytes) -> None:
+    def _is_last_request_sync(self) -> bool:
+        return bool(self._unanswered) and self._unanswered[-1].message_type == SYNC
+
+    def _on_statement_end(self, stream: ByteStream, message_type: int, tag: bytes) -> None:
         """Answer an Execute at once. The answer to a Query ends only with ReadyForQuery."""
         request = self._unanswered[0]
-        outcome = _outcome_of(request, kind, tag)
-        if request.kind == EXECUTE:
-            stream.end_message(self._unanswered.popleft().meaning.answer(outcome))
+        outcome = _outcome_of(request, message_type, tag)
+        if request.message_type == EXECUTE:
+            self._unanswered.popleft()
+            stream.end_message(request.meaning.answer(outcome))
         elif tag != b"COMMIT\0":
             # A Query may have several statements, and the last one gives the outcome. A COMMIT is passed over, so that
             # the answer to `BEGIN; UPDATE ...; COMMIT` counts as empty if the UPDATE changed no row.
-            self._query_outcome = outcome
+            self._simple_query_outcome = outcome
 
     def _on_ready(self, status: bytes) -> Meaning | None:
         """Take a ReadyForQuery, and return the meaning of the answer that it ends, if any."""
-        while self._unanswered and self._unanswered[0].kind == EXECUTE:
+        while self._unanswered and self._unanswered[0].message_type == EXECUTE:
             self._unanswered.popleft()  # After an error, the server skips everything up to the Sync.
         answer = None
         if self._unanswered:
-            answer = self._unanswered.popleft().meaning.answer(self._query_outcome)
-        self._query_outcome = AnswerKind.OK
+            answer = self._unanswered.popleft().meaning.answer(self._simple_query_outcome)
+        self._simple_query_outcome = AnswerKind.OK
         # The client may have sent further requests, which the tracker has seen and this status does not reflect.
         if not self._unanswered:
             self._transactions.set_status(is_open=status != STATUS_IDLE)
@@ -189,28 +194,28 @@ class PostgreSqlParser:
         so notifications count down from -1.
         """
         self._notification_count += 1
-        channel = _read_name(body[4:])  # After the process ID of the sender.
+        channel = _parse_name(body[4:])  # After the process ID of the sender.
         return Meaning(f"notification {mask_name(channel)}", exchange=-self._notification_count)
 
 
-def _outcome_of(request: Request, kind: int, tag: bytes) -> AnswerKind:
+def _outcome_of(request: Request, message_type: int, tag: bytes) -> AnswerKind:
     # The COMMIT of a failed transaction gets no error, only this tag.
     is_failed_commit = tag == b"ROLLBACK\0" and request.meaning.label.startswith("COMMIT")
-    if kind == ERROR or is_failed_commit:
+    if message_type == ERROR or is_failed_commit:
         return AnswerKind.ERROR
     return AnswerKind.EMPTY if tag.endswith(b" 0\0") else AnswerKind.OK
 
 
 def _read_message(stream: ByteStream) -> Parsing[tuple[int, bytes]]:
-    """Return the kind and the body."""
+    """Return the type and the body."""
     header = yield from stream.read(MESSAGE_HEADER.size)
     if not header[:1].isalnum():
         raise ValueError("no kind of message")
-    kind, size = MESSAGE_HEADER.unpack(header)
+    message_type, size = MESSAGE_HEADER.unpack(header)
     body = yield from stream.read(size - SIZE_BYTES)
-    return kind, body
+    return message_type, body
 
 
-def _read_name(data: bytes) -> bytes:
+def _parse_name(data: bytes) -> bytes:
     """Return the null-terminated name at the start of `data`."""
     return data[:MAX_NAME_BYTES].partition(b"\0")[0]

@@ -46,9 +46,9 @@ _READ_ONLY_COMMAND = re.compile(
 
 
 class Value(NamedTuple):
-    """A command or a reply: its type byte, and its first strings and numbers at any depth, without nulls."""
+    """A command or a reply. `words` are its first strings and numbers at any depth, without nulls."""
 
-    kind: bytes
+    type_byte: bytes
     words: list[bytes]
 
     @property
@@ -62,8 +62,8 @@ class RedisParser:
     def __init__(self) -> None:
         self._exchanges = count(1)
         self._unanswered: deque[Meaning] = deque()
-        self._transaction: LabelList | None = None  # The commands since MULTI.
-        self._transaction_may_write = False
+        self._queued_labels: LabelList | None = None  # The commands since MULTI. None outside a transaction.
+        self._queued_may_write = False
         self._has_asked_to_subscribe = False
         self._is_subscribed = False
 
@@ -77,7 +77,7 @@ class RedisParser:
                 meaning = self._on_command(command.verb, command.words[1:])
                 self._unanswered.append(meaning)
                 check_table_size(self._unanswered, "unanswered requests")
-            if self._transaction is None:
+            if self._queued_labels is None:
                 stream.end_message(meaning)
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
@@ -93,23 +93,23 @@ class RedisParser:
             raise Unreadable("a mode without one reply per command")
 
         if verb == "MULTI":
-            self._transaction = LabelList()
-            self._transaction_may_write = False
+            self._queued_labels = LabelList()
+            self._queued_may_write = False
             return Meaning()
         if verb in ("EXEC", "DISCARD"):
-            transaction = self._transaction or LabelList()
-            self._transaction = None
-            commits = verb == "EXEC" and self._transaction_may_write
+            transaction = self._queued_labels or LabelList()
+            self._queued_labels = None
+            commits = verb == "EXEC" and self._queued_may_write
             return Meaning(transaction.label_for(verb), next(self._exchanges), commits)
         if _UNLABELLED_COMMAND.fullmatch(verb):
             return Meaning()
 
         label = _command_label(verb, arguments)
         may_write = not _READ_ONLY_COMMAND.fullmatch(verb)
-        if self._transaction is None:
+        if self._queued_labels is None:
             return Meaning(label, next(self._exchanges), commits=may_write)
-        self._transaction.add(label)
-        self._transaction_may_write |= may_write
+        self._queued_labels.add(label)
+        self._queued_may_write |= may_write
         return Meaning()
 
     def _on_reply(self, reply: Value) -> Meaning | None:
@@ -117,12 +117,12 @@ class RedisParser:
         # RESP3 marks a push by its type. RESP2 sends it as an ordinary array, such as ["message", "news", "hello"]. But
         # a subscribed RESP2 client may only change its subscriptions or send PING. So while it is subscribed, every
         # array is a confirmation of such a change, a PONG, or a push.
-        is_array = reply.kind == ARRAY
+        is_array = reply.type_byte == ARRAY
         if is_array and self._has_asked_to_subscribe and _SUBSCRIPTION_COMMAND.fullmatch(reply.verb):
             self._is_subscribed = reply.words[-1] != b"0"  # The number of remaining subscriptions.
             return None
 
-        is_push = reply.kind == PUSH or (is_array and self._is_subscribed and reply.verb != "PONG")
+        is_push = reply.type_byte == PUSH or (is_array and self._is_subscribed and reply.verb != "PONG")
         if is_push:
             if not reply.verb.endswith("MESSAGE"):
                 return None
@@ -136,11 +136,11 @@ class RedisParser:
 
 
 def _outcome_of(request: Meaning, reply: Value) -> AnswerKind:
-    if reply.kind in ERRORS:
+    if reply.type_byte in ERRORS:
         return AnswerKind.ERROR
     # A Lua array cannot hold nil. So when the script of a job queue finds no job, it returns an array of zeros. That
     # counts as an empty answer, like the null of a BRPOP that found nothing.
-    is_script_array = reply.kind == ARRAY and request.label.startswith("script")
+    is_script_array = reply.type_byte == ARRAY and request.label.startswith("script")
     if is_script_array and set(reply.words) == {b"0"}:
         return AnswerKind.EMPTY
     return AnswerKind.OK if reply.words else AnswerKind.EMPTY
@@ -187,27 +187,27 @@ def _read_command(stream: ByteStream) -> Parsing[Value]:
 
 def _read_value(stream: ByteStream) -> Parsing[Value]:
     """Read a value with all that is nested in it."""
-    outer_kind = yield from stream.peek()
+    outer_type_byte = yield from stream.peek()
     words = []
     # An array adds its items to this count. Recursion would overflow the stack on a deeply nested value.
     unread_values = 1
     while unread_values:
         unread_values -= 1
         line = yield from stream.read_line()
-        kind = line[:1]
+        type_byte = line[:1]
         text = line[1:-2]  # Without the CRLF.
-        if kind in SEQUENCES:
+        if type_byte in SEQUENCES:
             unread_values += max(int(text), 0)
-        elif kind == MAP:
+        elif type_byte == MAP:
             unread_values += 2 * max(int(text), 0)
-        elif kind in SIZED_STRINGS:
+        elif type_byte in SIZED_STRINGS:
             if text != b"-1":
                 string = yield from stream.read(int(text))
                 words.append(string)
                 yield from stream.read(2)  # The CRLF.
-        elif kind in ONE_LINE_VALUES:
+        elif type_byte in ONE_LINE_VALUES:
             words.append(text)
-        elif kind != NULL:
+        elif type_byte != NULL:
             raise Unreadable("unknown protocol")
         del words[MAX_WORDS:]
-    return Value(outer_kind, words)
+    return Value(outer_type_byte, words)

@@ -105,34 +105,45 @@ def _describe_statement(tokens: list[str]) -> Statement:
     words = [token.upper() for token in tokens]
     first_word = words[0] if words else ""
     verb = _VERB_SYNONYMS.get(first_word, first_word)
-    if verb in ("SELECT", "WITH", "DECLARE", "("):
-        return _describe_writing_with(tokens, words) or _describe_select(tokens, words)
+    if verb == "WITH":
+        return _describe_with(tokens, words)
+    if verb in ("SELECT", "DECLARE", "("):
+        return _describe_select(tokens, words)
     if verb in _WRITE_VERBS_WITH_TARGET:
         return Statement(_write_label(tokens, 0), may_write=True)
     if verb == "ROLLBACK" and "TO" in words:
         return Statement("ROLLBACK TO SAVEPOINT")
     if words[:2] in (["PREPARE", "TRANSACTION"], ["COMMIT", "PREPARED"]):
         return Statement(" ".join(words[:2]), may_write=True)
-    if verb in _NON_WRITING_VERBS or verb in _OTHER_WRITE_VERBS:
-        return Statement(verb, may_write=verb in _OTHER_WRITE_VERBS)
-    return UNLABELLED_STATEMENT if not words or verb in _UNLABELLED_VERBS else UNKNOWN_STATEMENT
+    return _describe_by_verb(verb)
 
 
-def _describe_writing_with(tokens: list[str], words: list[str]) -> Statement | None:
-    """Name a WITH after its writes. Return None for any other statement, and for a WITH that only reads.
+def _describe_by_verb(verb: str) -> Statement:
+    """Describe a statement whose label is at most its verb. An empty statement has no verb."""
+    if verb in _NON_WRITING_VERBS:
+        return Statement(verb)
+    if verb in _OTHER_WRITE_VERBS:
+        return Statement(verb, may_write=True)
+    if not verb or verb in _UNLABELLED_VERBS:
+        return UNLABELLED_STATEMENT
+    return UNKNOWN_STATEMENT
+
+
+def _describe_with(tokens: list[str], words: list[str]) -> Statement:
+    """Name a WITH after its writes, or like a SELECT if it has none.
 
     `WITH old AS (DELETE FROM jobs RETURNING *) INSERT INTO done ...` gets the label "DELETE jobs, INSERT done". A verb
     counts only directly after a bracket, which rules out FOR UPDATE and DO UPDATE. It does not count before an opening
     bracket, where it is a function such as `replace(...)`.
     """
-    if words[0] != "WITH":
-        return None
     writes = LabelList()
     for index in range(1, len(words) - 1):
         is_function = words[index + 1] == "("
         if words[index] in _ROW_WRITE_VERBS and words[index - 1] in ("(", ")") and not is_function:
             writes.add(_write_label(tokens, index))
-    return Statement(", ".join(writes.labels), may_write=True) if writes.labels else None
+    if not writes.labels:
+        return _describe_select(tokens, words)
+    return Statement(", ".join(writes.labels), may_write=True)
 
 
 def _describe_select(tokens: list[str], words: list[str]) -> Statement:
@@ -159,16 +170,15 @@ def _describe_select(tokens: list[str], words: list[str]) -> Statement:
 
 def _source_indexes(words: list[str]) -> Iterator[int]:
     """Yield the index after the FROM of each SELECT. `EXTRACT(x FROM y)` and `IS DISTINCT FROM` have none."""
-    # A stack with an entry for the statement, and one for each open bracket: whether a SELECT has begun there.
-    is_select = [False]
+    has_select_by_depth = [False]  # For the statement, and for each open bracket.
     for index, word in enumerate(words[:-1]):
         if word == "(":
-            is_select.append(False)
-        elif word == ")" and len(is_select) > 1:
-            is_select.pop()
+            has_select_by_depth.append(False)
+        elif word == ")" and len(has_select_by_depth) > 1:
+            has_select_by_depth.pop()
         elif word == "SELECT":
-            is_select[-1] = True
-        elif word == "FROM" and is_select[-1] and not _is_comparison(words, index):
+            has_select_by_depth[-1] = True
+        elif word == "FROM" and has_select_by_depth[-1] and not _is_comparison(words, index):
             yield index + 1
 
 

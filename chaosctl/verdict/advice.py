@@ -18,10 +18,10 @@ from chaosctl.units import NS_PER_S
 from chaosctl.user_code import is_user_file
 from chaosctl.verdict.result import CheckResult, untested
 
-TIME_FACTOR = 4
-"""Advice multiplies a time by this much, so that one more try is usually enough."""
+EXTENSION_FACTOR = 4
+"""Advice to extend a time multiplies it by this much, so that one more try is usually enough."""
 
-TIMEOUT_FACTOR = 5
+SLOW_SYSTEM_HEADROOM = 5
 """`timeout_advice` multiplies the timeout of clients by this much, in case the system works but is slow."""
 
 MAX_ERROR_CHARS = 200
@@ -83,7 +83,7 @@ def advice_on_failures(recording: Recording) -> str:
 
 def timeout_advice(recording: Recording) -> str:
     """Return the advice for operations that timed out, where the system may be merely slow."""
-    return f'If answers take longer, set workload.timeout = "{TIMEOUT_FACTOR * recording.info.timeout:g}s".'
+    return f'If answers take longer, set workload.timeout = "{SLOW_SYSTEM_HEADROOM * recording.info.timeout:g}s".'
 
 
 def error_text(call: Call) -> str:
@@ -105,7 +105,7 @@ def unmatched_answers_clause(recording: Recording) -> str:
 
 
 def _advice_to_extend(key: str, seconds: float) -> str:
-    return f'Set {key} = "{math.ceil(TIME_FACTOR * seconds)}s".'
+    return f'Set {key} = "{math.ceil(EXTENSION_FACTOR * seconds)}s".'
 
 
 def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:

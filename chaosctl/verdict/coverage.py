@@ -52,16 +52,16 @@ IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
 _Event = TypeVar("_Event", bound=RecordedEvent)
 
 
-class _Diagnosis(NamedTuple):
+class _ProblemText(NamedTuple):
     explanation: str
     advice: str
 
 
-NODE_PROBLEMS: dict[type[Problem], _Diagnosis] = {
-    InboxFull: _Diagnosis(
+NODE_PROBLEMS: dict[type[Problem], _ProblemText] = {
+    InboxFull: _ProblemText(
         "its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."
     ),
-    NoInitOk: _Diagnosis("it did not answer init", "Answer with init_ok, and flush stdout."),
+    NoInitOk: _ProblemText("it did not answer init", "Answer with init_ok, and flush stdout."),
 }
 """The events that make a run unknown."""
 
@@ -78,27 +78,30 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
 
     The verdict shows the first gap, so causes come before their consequences.
     """
-    problem_gaps = _gaps("node-problem", _node_problems(recording))
+    node_gaps = _gaps("node-problem", _describe_node_problems(recording))
     untested_gaps = [
-        *_gaps("nothing-finished", _nothing_finished(recording)),
-        *_ineffective_faults(recording),
+        *_gaps("nothing-finished", _why_nothing_finished(recording)),
+        *_gaps_of_ineffective_faults(recording),
         *_gaps("unsteady", why_not_steady(recording)),
     ]
     if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
-        untested_gaps = _gaps("never-succeeded", _never_succeeded(recording))
+        untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
 
     # A busy machine is no gap in itself. We name it only as the possible cause of another gap.
-    machine_may_explain = problem_gaps or (untested_gaps and _may_be_delayed(recording))
-    busy = describe_busy_machine(recording) if machine_may_explain else None
+    machine_gaps = []
+    machine_may_explain = node_gaps or (untested_gaps and _delays_may_explain_gaps(recording))
+    if machine_may_explain and (busy_text := describe_busy_machine(recording)):
+        machine_gaps.append(CoverageGap(BUSY_MACHINE, busy_text))
+
     failed_commands = dict.fromkeys(event.why for event in events_of(recording, CommandFailed))
     return [
         *_gaps(SIMULATION_LIMIT, (f"{event.why}." for event in events_of(recording, LimitReached))),
-        *_gaps("own-bug", _bugs_in_chaosctl(recording)),
-        *_gaps("bypassed-network", _bypassed_network(recording)),
+        *_gaps("own-bug", _describe_bugs_in_chaosctl(recording)),
+        *_gaps("bypassed-network", _describe_bypassed_network(recording)),
         *_gaps("command-failed", failed_commands),
-        *_gaps(BUSY_MACHINE, [busy] if busy else []),
-        *problem_gaps,
-        *_gaps("incomplete", _incomplete_recording(recording)),
+        *machine_gaps,
+        *node_gaps,
+        *_gaps("incomplete", _why_incomplete(recording)),
         *untested_gaps,
     ]
 
@@ -110,7 +113,7 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
 # Operations and faults that tested nothing.
 
 
-def _nothing_finished(recording: Recording) -> Iterator[str]:
+def _why_nothing_finished(recording: Recording) -> Iterator[str]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
     rows = [row for row in recording.operations if not row.final]
     if not rows:
@@ -124,7 +127,7 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
         yield f"No operation finished{unmatched}. {advice}"
 
 
-def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
+def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each fault that never started, or had no effect in any of its occurrences.
 
     Each occurrence has a row for when it was "applied" and one for when it was "healed". The second says how many nodes
@@ -148,13 +151,13 @@ def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
             text = f'Fault "{name}" did not start: {why}. Change its time or target.'
             yield CoverageGap(f"not-started/{name}", text)
-        elif not had_effect and not _may_have_no_effect(recording, rows):
+        elif not had_effect and not _is_excused_from_effect(recording, rows):
             advice = rows[-1].why or "Check its target and time"
             text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
 
 
-def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
+def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     """Return whether it is acceptable that a fault had no effect on a user's system.
 
     A crash may find its node still down from the previous one. A partition may separate nodes that exchange no
@@ -173,7 +176,7 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     return rows[0].kind == "partition" and any(row.cuts for row in applied)
 
 
-def _never_succeeded(recording: Recording) -> Iterator[str]:
+def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}
@@ -204,7 +207,7 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
 
 
-def _may_be_delayed(recording: Recording) -> bool:
+def _delays_may_explain_gaps(recording: Recording) -> bool:
     """Return whether a busy machine could explain a gap in coverage.
 
     The faults of a pattern are so short that a delay can make them miss their target. In a user's system, a delay
@@ -220,12 +223,12 @@ def _may_be_delayed(recording: Recording) -> bool:
 # Runs that did not go as planned.
 
 
-def _incomplete_recording(recording: Recording) -> Iterator[str]:
+def _why_incomplete(recording: Recording) -> Iterator[str]:
     if not recording.complete:
-        yield " ".join(["The recording is incomplete.", *_nodes_not_ready(recording), *recording.notes])
+        yield " ".join(["The recording is incomplete.", *_describe_unfinished_startup(recording), *recording.notes])
 
 
-def _nodes_not_ready(recording: Recording) -> Iterator[str]:
+def _describe_unfinished_startup(recording: Recording) -> Iterator[str]:
     """Yield a sentence if the run ended before all nodes were ready."""
     started = {event.node for event in events_of(recording, Started)}
     ready = {event.node for event in events_of(recording, Ready)}
@@ -233,24 +236,24 @@ def _nodes_not_ready(recording: Recording) -> Iterator[str]:
         yield f"It ended when {len(started & ready)} of {len(started)} nodes had started."
 
 
-def _bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
+def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
     """Yield which exceptions of a built-in pattern ended nodes: bugs in chaosctl, each reported once."""
     exits_by_bug: dict[str, list[Exited]] = defaultdict(list)
     for event in events_of(recording, Exited):
         if event.bug is not None:
             exits_by_bug[event.bug].append(event)
-    for bug, (first, *further) in exits_by_bug.items():
-        repeats = f" and {len(further)} more times" if further else ""
+    for bug, (first, *later_exits) in exits_by_bug.items():
+        repeats = f" and {len(later_exits)} more times" if later_exits else ""
         yield f"A bug in chaosctl ended {first.node} {at_time(first.time)}{repeats}: {bug}"
 
 
-def _bypassed_network(recording: Recording) -> Iterator[str]:
+def _describe_bypassed_network(recording: Recording) -> Iterator[str]:
     """Yield which nodes of a service had connections that no partition could separate."""
     for event in _first_per_node(events_of(recording, PastNetwork)):
         yield event.why
 
 
-def _node_problems(recording: Recording) -> Iterator[str]:
+def _describe_node_problems(recording: Recording) -> Iterator[str]:
     """Yield a reason for the first time that each node had each of NODE_PROBLEMS."""
     for problem, (explanation, advice) in NODE_PROBLEMS.items():
         for event in _first_per_node(events_of(recording, problem)):

@@ -56,15 +56,17 @@ def judge(
     verdict = Verdict.worst(verdicts)
 
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
-    if verdict is Verdict.UNKNOWN and (overriding := _overriding_reason(recording, ordered_checks)):
-        doubts.insert(0, overriding)
+    if verdict is Verdict.UNKNOWN:
+        doubts = _with_overriding_reason(doubts, recording, ordered_checks)
 
     exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
     main_reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
-    disturbance = _remark_on_machine(recording, [*doubts, *checks.values(), *thresholds])
+    disturbance = _disturbance_of(recording, [*doubts, *checks.values(), *thresholds])
     summary = main_reason.text
-    if remark.text:
+    cited_disturbances = [main_reason.disturbance]
+    if remark is not None:
         summary = f"{summary.removesuffix('.')}. {remark.text}"
+        cited_disturbances.append(remark.disturbance)
     return VerdictDocument(
         verdict=verdict.value,
         expected=expect.verdict,
@@ -76,7 +78,7 @@ def judge(
         checks=checks,
         thresholds=thresholds,
         disturbance=disturbance,
-        why_cites_disturbance=bool(disturbance) and disturbance in (main_reason.disturbance, remark.disturbance),
+        why_cites_disturbance=bool(disturbance) and disturbance in cited_disturbances,
     )
 
 
@@ -173,19 +175,21 @@ def _coverage_reasons(recording: Recording) -> list[_Reason]:
     return reasons
 
 
-def _overriding_reason(recording: Recording, checks: Mapping[str, CheckResult]) -> _Reason | None:
-    """Return the reason for an unknown verdict that goes before all others, if there is one."""
+def _with_overriding_reason(
+    doubts: list[_Reason], recording: Recording, checks: Mapping[str, CheckResult]
+) -> list[_Reason]:
+    """Put a suspected bug, or else the advice on short timeouts, before the other reasons for an unknown verdict."""
     for name, check in checks.items():
         if check.is_suspected:
             # The check found what may be a bug, but the run could not prove it. No other reason may hide that.
-            return _reason_from(name, check)
+            return [_reason_from(name, check), *doubts]
     advice = recording.info.timeout_advice  # Set if the system's timeouts are too short for its network.
     if advice and recording.complete:
-        return _Reason(advice, cause="short-timeouts")
-    return None
+        return [_Reason(advice, cause="short-timeouts"), *doubts]
+    return doubts
 
 
-def _remark_on_machine(recording: Recording, results: Sequence[_Reason | CheckResult | ThresholdResult]) -> str:
+def _disturbance_of(recording: Recording, results: Sequence[_Reason | CheckResult | ThresholdResult]) -> str:
     """Return how a busy machine changed a result, or "". If chaosctl sent operations late, always say that."""
     if missed_rate := describe_missed_rate(recording):
         return missed_rate
@@ -227,11 +231,11 @@ def exit_code_for(verdict: Verdict, expected: Verdict) -> ExitCode:
 
 def _compare_with_expectation(
     expect: ExpectTable, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
-) -> tuple[ExitCode, _Reason]:
+) -> tuple[ExitCode, _Reason | None]:
     """Return the exit code, and a remark if the expectation was not met."""
     expected = Verdict(expect.verdict)
     if expected is not Verdict.FAIL:
-        return exit_code_for(verdict, expected), _Reason("")
+        return exit_code_for(verdict, expected), None
 
     # A failure is expected: some check must have failed, and so must each one that the experiment names.
     failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
@@ -245,9 +249,12 @@ def _compare_with_expectation(
         return ExitCode.UNKNOWN, _reason_from(f"{undecided[0]} should have failed too", checks[undecided[0]])
 
     # The checks failed as expected. The thresholds must still be met.
-    also_failed = [name for name in failed if expect.violates and name not in expect.violates]
-    remark = f"Also failed: {', '.join(also_failed)}." if also_failed else ""
+    sentences = []
+    also_failed = [name for name in failed if name not in expect.violates]
+    if expect.violates and also_failed:
+        sentences.append(f"Also failed: {', '.join(also_failed)}.")
     threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
-        remark = f"{remark} A threshold was not met.".strip()
-    return exit_code_for(threshold_verdict, expected=Verdict.PASS), _Reason(remark)
+        sentences.append("A threshold was not met.")
+    remark = _Reason(" ".join(sentences)) if sentences else None
+    return exit_code_for(threshold_verdict, expected=Verdict.PASS), remark

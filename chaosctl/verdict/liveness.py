@@ -33,7 +33,7 @@ from chaosctl.units import NS_PER_S
 from chaosctl.verdict.machine import describe_busy_machine, time_lost_ns
 from chaosctl.verdict.result import CheckResult, Verdict
 
-MIN_TIME_SHARE = 0.75
+MIN_ELAPSED_SHARE = 0.75
 """A check fails if the system had at least this share of a time limit.
 
 The whole limit is not required, because limits are generous and nodes use a part of the grace period to restart.
@@ -60,7 +60,7 @@ class _TimeLimit(NamedTuple):
         return self.start_ns + self.allowed_ns
 
     def is_used_up_by(self, elapsed_ns: int) -> bool:
-        return elapsed_ns >= MIN_TIME_SHARE * self.allowed_ns
+        return elapsed_ns >= MIN_ELAPSED_SHARE * self.allowed_ns
 
 
 # The decision.

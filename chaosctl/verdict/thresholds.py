@@ -21,7 +21,9 @@ from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.measurements import MeasuredValue, RunMetrics
 from chaosctl.history.recording import Recording
 from chaosctl.metrics import depends_on_time, load
-from chaosctl.verdict.machine import describe_disturbance, is_disturbed, metric_margin
+from chaosctl.metrics.metric import Metric
+from chaosctl.verdict.machine import describe_disturbance, is_disturbed
+from chaosctl.verdict.margin import metric_margin
 from chaosctl.verdict.result import Verdict
 
 
@@ -57,17 +59,21 @@ def _machine_may_explain(result: ThresholdResult, recording: Recording) -> bool:
     if result.valid == Verdict.FAIL:
         # Without a known margin, the machine can explain any value.
         return margin is None or low - margin <= result.value <= high + margin
+    return _may_be_too_good(metric, result.value, margin or 0, low, high)
 
-    # The threshold is met. Delays only make a metric worse, so an idle machine would also meet a threshold that demands
-    # a good value. But a threshold can demand a bad value, such as an availability of at most 0.5 during a partition.
-    # If we measured 0.45 with a margin of 0.1, an idle machine could have reached 0.55 and missed that threshold.
-    margin = margin or 0
+
+def _may_be_too_good(metric: Metric, value: float, margin: float, low: float, high: float) -> bool:
+    """Return whether a threshold that is met could be missed on an idle machine, where the value would be better.
+
+    A threshold can demand a bad value, such as an availability of at most 0.5 during a partition. If we measured 0.45
+    with a margin of 0.1, an idle machine could have reached 0.55.
+    """
     if metric.better == "higher":
         ceiling = 1 if metric.unit == "share" else math.inf
-        best_value = min(result.value + margin, ceiling)
+        best_value = min(value + margin, ceiling)
         return best_value > high
     if metric.better == "lower":
-        best_value = max(result.value - margin, 0)
+        best_value = max(value - margin, 0)
         return best_value < low
     return False
 

@@ -59,8 +59,8 @@ class AccountOptions(Options, frozen=True):
 class Account(Workload):
     """Clients `deposit` and `withdraw`, and ask for the `balance`. Each account entry has a unique number.
 
-    The answer contains the position in the statement. A withdrawal without cover fails. At the end, clients request the
-    whole statement from every node.
+    The answer contains the position in the statement. A withdrawal fails if the balance is too low. At the end,
+    clients request the whole statement from every node.
     """
 
     Options = AccountOptions
@@ -79,7 +79,7 @@ class Account(Workload):
         if roll < self.options.reads:
             return Invocation("balance")
         f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
-        return self.scripted(f, random.randint(1, self.options.most))
+        return self._new_entry(f, amount=random.randint(1, self.options.most))
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Accept an amount for a deposit or withdrawal, and no value otherwise."""
@@ -89,7 +89,7 @@ class Account(Workload):
             return Invocation(f)
         if not isinstance(value, int) or value < 1:
             raise ValueError(f"a {f} takes an amount, from 1")
-        return Invocation(f, {"number": next(self._next_number), "amount": value})
+        return self._new_entry(f, amount=value)
 
     def request(self, invocation: Invocation) -> Body:
         """Send deposits and withdrawals as `book`, with a signed amount."""
@@ -109,3 +109,6 @@ class Account(Workload):
 
     def final(self) -> list[Invocation]:
         return [Invocation("statement", node=node, final=True) for node in self.nodes]
+
+    def _new_entry(self, f: str, amount: int) -> Invocation:
+        return Invocation(f, {"number": next(self._next_number), "amount": amount})

@@ -16,8 +16,15 @@ from itertools import count
 
 import msgspec
 
+from chaosctl.units import NS_PER_MS
 from chaosctl.workloads.operation_log import Sender
 from chaosctl.workloads.workload import Invocation
+
+MAX_OVERHEAD_NS = 5 * NS_PER_MS
+"""Latency leaves out at most this much of chaosctl's own time.
+
+During a longer stall of chaosctl, the service may have been stalled too. To subtract all of it would hide that.
+"""
 
 
 class ClientPool:
@@ -122,3 +129,11 @@ class PendingOperation(msgspec.Struct, eq=False):
     """Time that chaosctl itself added to the operation, which latency metrics leave out."""
     found_node_down: bool = False
     """Whether the request reached only a node that was down, and so cannot take effect."""
+
+    def measure_overhead(self, answered_ns: int, service_ns: int) -> None:
+        """Set `overhead_ns` to the time that the adapter added, plus that by which chaosctl was late in sending.
+
+        If the adapter had the request for 3 ms and the service took 2 ms (`service_ns`), the adapter has added 1 ms.
+        """
+        adapter_ns = max(0, answered_ns - self.delivered_ns - service_ns)
+        self.overhead_ns = min(self.lag_ns + adapter_ns, MAX_OVERHEAD_NS)

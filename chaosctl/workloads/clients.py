@@ -1,26 +1,19 @@
 """The clients of a run: they send the workload's operations and record how each one ends.
 
-A client belongs to one node, its *home*. It shares that node's side of a partition, and has one operation under way at
-a time. Clients send three kinds of operations:
+A client has one operation under way at a time. It belongs to one node, its `home`, and shares that node's side of a
+partition. With `rate = 100`, a write goes through these steps:
 
-- The *load* is what the workload chooses while the experiment runs.
-- *Probes* are extra operations that test the system around a fault. They count in no metric.
-- *Final reads* follow the load, and show the checks what the system has kept.
+    _generate         At a time that the seed chose, the workload makes up a write for n2.
+    _submit           An idle client of n2 takes it. If all are busy, it waits in the backlog of n2.
+    _invoke           The client records the write in the history, sends it, and starts its timeout.
+    receive           The reply arrives, or else `_time_out` gives up.
+    _complete         The client records the outcome, and takes its next operation.
 
-With a `rate`, the load is an open loop. Operations are due at times that the seed chooses, at one node after the other,
-whether or not earlier ones have ended. If all clients of a node are busy and `max_clients` allows no more, operations
-wait in a backlog. One that waits too long fails with the error `not-sent`.
+This is an open loop: operations are due whether or not earlier ones have ended. Without a `rate` the loop is closed,
+and a client gets a new operation when its last one has ended.
 
-    _arrive --> _submit --> _invoke --> receive or _time_out --> _complete --> _assign_next
-
-Without a `rate` the loop is closed: a client sends its next operation when the last one has ended.
-
-An operation without an answer may still take effect later. As in Jepsen, its result is `info`, and the client continues
-under a new ID, as a new *process* of the history.
-
-The router, which carries all messages, passes replies to `receive`. It also reports crashes and broken connections. For
-a real service, an *adapter* process translates each request. The adapter's time is chaosctl's own *overhead*, so the
-clients measure it, and latency metrics leave it out.
+Besides this load, the runner has the clients send probes, which test the system around a fault and count in no metric,
+and final reads, which show the checks what the system has kept.
 """
 
 from __future__ import annotations
@@ -38,36 +31,29 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.node.seeds import random_stream
 from chaosctl.units import NS_PER_MS, to_ns
 from chaosctl.workloads.arrivals import arrivals
+from chaosctl.workloads.client_host import ClientHost
 from chaosctl.workloads.client_pool import Client, ClientPool, PendingOperation
+from chaosctl.workloads.final_reads import FinalReads
 from chaosctl.workloads.operation_log import OperationLog, Sender
 from chaosctl.workloads.replies import outcome_of, outcome_without_reply
 from chaosctl.workloads.workload import Body, Invocation, Outcome, Workload
 
-RETRY_PAUSE_NS = 5 * NS_PER_MS
+REDIRECT_PAUSE_NS = 5 * NS_PER_MS
 """A client that is refused without a hint waits this long before it tries the next node."""
 
 BACKOFF_NS = 200 * NS_PER_MS
-"""The nth retry of an operation waits n times this long."""
+"""If the workload repeats an operation that has ended, the nth repetition waits n times this long."""
 
 MAX_LAG_NS = 100 * NS_PER_MS
 """If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
 
-MAX_OVERHEAD_NS = 5 * NS_PER_MS
-"""Latency leaves out at most this much of chaosctl's own time.
-
-During a longer stall of chaosctl, the service may have been stalled too. To subtract all of it would hide that.
-"""
-
-MAX_WAIT_SHARE = 0.9
+MAX_BACKLOG_SHARE = 0.9
 """Share of the timeout that an operation may wait for a client. The rest is for its answer."""
 
 # Reasons why an operation was not sent, as the history gives them.
 RATE_NOT_KEPT = "chaosctl could not keep the rate"
 ALL_CLIENTS_BUSY = "all clients were busy (workload.max_clients)"
 NODE_IS_SILENT = "the node had stopped answering"
-
-OutcomeCallback = Callable[[Invocation, str, int, Operation], None]
-"""Receives an operation, the node that was asked first, the time in ns when it was sent, and the row of its outcome."""
 
 
 class Clients:
@@ -76,49 +62,48 @@ class Clients:
     Attributes:
         tally: Counts of the operations so far.
         pending_probes: The number of probes that have not ended.
-        unanswered_final_reads: The reads of the last `send_final_reads` that must be sent again.
+        final_reads: Those of the last `send_final_reads` that are unsent, and those that must be sent again.
         on_outcome: Called at the end of each operation that was sent.
         shed_filter: If it returns True for an operation of the load and its node, the operation fails unsent.
 
     """
 
     def __init__(
-        self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], host: ClientHost, seed: int
+        self, settings: WorkloadTable, workload: Workload, nodes: tuple[str, ...], host: ClientHost, seed: int
     ) -> None:
-        self._table = table
+        self._settings = settings
         self._workload = workload
         self._nodes = nodes
         self._host = host
         self._seed = seed
         self._random = random_stream(seed, "workload")
-        self._timeout_ns = to_ns(table.timeout)
+        self._timeout_ns = to_ns(settings.timeout)
         self._log = OperationLog(workload, host.now_ns, host.operation)
-        regular_count = max(table.client_count(len(nodes)), len(nodes))  # Every node needs one.
-        self._pool = ClientPool(nodes, regular_count, table.max_clients)
+        regular_count = max(settings.client_count(len(nodes)), len(nodes))  # Every node needs one.
+        self._pool = ClientPool(nodes, regular_count, settings.max_clients)
 
         self._is_load_running = False
         self._backlogs: defaultdict[str, deque[DueOperation]] = defaultdict(deque)
-        self._final_reads: deque[Invocation] = deque()
         self._last_reply_ns: defaultdict[str, int] = defaultdict(int)
         self._silent_nodes: set[str] = set()  # They have answered nothing for a whole timeout.
 
         self.tally = self._log.tally
         self.pending_probes = 0
-        self.unanswered_final_reads: list[Invocation] = []
+        self.final_reads = FinalReads()
         self.on_outcome: list[OutcomeCallback] = []
         self.shed_filter: Callable[[Invocation, str], bool] | None = None
 
     # The stages of a run.
 
-    def begin(self) -> None:
-        """Start the load, at time 0."""
-        if self._table.script or self._table.rate == 0:
+    def start_load(self) -> None:
+        """Start generating operations, unless the experiment has a script or a rate of 0."""
+        if self._settings.script or self._settings.rate == 0:
             return
         self._is_load_running = True
-        if self._table.rate is None:
+        if self._settings.rate is None:
             self._start_closed_loop()
         else:
-            self._start_open_loop(self._table.rate)
+            self._start_open_loop(self._settings.rate)
 
     def send_scripted(self, invocation: Invocation) -> None:
         """Send one operation now. If it names no node, the nodes take turns."""
@@ -129,7 +114,7 @@ class Clients:
         """Stop generating operations. Those under way may still end."""
         self._is_load_running = False
 
-    def probe(self, invocation: Invocation, node: str) -> None:
+    def send_probe(self, invocation: Invocation, node: str) -> None:
         """Send one extra operation now, from a client of this node, or of the first node if this one has no clients.
 
         It is marked as a probe, which metrics ignore, only while the load is running.
@@ -140,27 +125,23 @@ class Clients:
         self._submit(DueOperation(invocation, self._host.now_ns()), node if node in self._nodes else self._nodes[0])
 
     def send_final_reads(self, reads: list[Invocation]) -> None:
-        """Send final reads once, one after another on each client of the experiment file.
-
-        A read without an answer is put in `unanswered_final_reads`, and so are the unsent reads for the same node.
-        """
-        self.unanswered_final_reads = []
-        self._final_reads.extend(reads)
+        """Send final reads once, one after another on each client of the experiment file."""
+        self.final_reads.start_round(reads)
         for client in self._pool.regulars:
-            if self._final_reads and client.pending is None:
+            if self.final_reads.unsent and client.pending is None:
                 self._pool.acquire_regular(client)
                 self._assign_next(client)
 
     @property
     def is_idle(self) -> bool:
         """Whether no operation is under way and none is left to send."""
-        return not self._final_reads and not self._pool.pending()
+        return not self.final_reads.unsent and not self._pool.pending()
 
     def has_pending_since(self, time_ns: int) -> bool:
         """Return whether an operation that was sent by then is still under way."""
         return any(pending.sent_ns <= time_ns for pending in self._pool.pending())
 
-    # What the router reports and asks.
+    # Called by the router, which carries all messages.
 
     def find_client(self, client_id: str) -> Client | None:
         """Return the client that has or had this name on the network."""
@@ -180,14 +161,14 @@ class Clients:
             self._silent_nodes.discard(pending.node)
 
         if outcome.type == "fail" and self._may_redirect(pending, reply):
-            was_sent_on = self._redirect(pending, reply)
-            if was_sent_on:
+            is_redirected = self._try_redirect(pending, reply)
+            if is_redirected:
                 return True
         self._complete(pending, outcome, pending.overhead_ns)
         return True
 
     def adapter_received(self, client_id: str) -> None:
-        """Note when a request reached the adapter, which is where the adapter's time begins.
+        """Note that a request has reached the adapter, the process that translates it for a real service.
 
         A duplicate of the request may overwrite this with a later time. That is safe: the overhead then seems smaller,
         so latency metrics never leave out too much.
@@ -197,15 +178,10 @@ class Clients:
             client.pending.delivered_ns = self._host.now_ns()
 
     def adapter_answered(self, client_id: str, msg_id: int | None, service_ns: int) -> None:
-        """Compute chaosctl's overhead for an operation, just before the adapter's answer enters the network.
-
-        If the adapter had the request for 3 ms and the service took 2 ms (`service_ns`), the adapter has added 1 ms.
-        The overhead is that plus the time by which chaosctl was late in sending the request.
-        """
+        """Note that the adapter is about to send its answer, for which the service itself took `service_ns`."""
         pending = self._find_pending(client_id, msg_id)
         if pending is not None:
-            adapter_ns = max(0, self._host.now_ns() - pending.delivered_ns - service_ns)
-            pending.overhead_ns = min(pending.lag_ns + adapter_ns, MAX_OVERHEAD_NS)
+            pending.measure_overhead(self._host.now_ns(), service_ns)
 
     def may_have_sent(self, client_id: str, msg_id: int | None) -> bool:
         """Return whether this client may have sent a request with that msg_id.
@@ -218,18 +194,18 @@ class Clients:
         return msg_id is not None and 0 < msg_id <= client.msg_id
 
     def node_crashed(self, node: str) -> None:
-        """With `workload.hang_up`, end the operations that the node had received, as a broken connection would."""
-        if not self._table.hang_up:
+        """End the operations that the node had received, if clients notice a broken connection (`hang_up`)."""
+        if not self._settings.hang_up:
             return
         for pending in self._pending_at(node):
             if not pending.found_node_down:
-                self._give_up(pending, "connection-broken")
+                self._end_unanswered(pending, "connection-broken")
 
     def connection_broke(self, client_id: str, msg_id: int | None) -> None:
         """End the operation whose request or answer a reset has lost."""
         pending = self._find_pending(client_id, msg_id)
         if pending is not None:
-            self._give_up(pending, "connection-broken")
+            self._end_unanswered(pending, "connection-broken")
 
     def request_found_node_down(self, client_id: str, msg_id: int | None) -> None:
         """With `workload.hang_up`, note that the only copy of a request reached a node that was down.
@@ -237,26 +213,26 @@ class Clients:
         The operation cannot take effect any more. It fails when the node restarts, or at its timeout.
         """
         pending = self._find_pending(client_id, msg_id)
-        if self._table.hang_up and pending is not None:
+        if self._settings.hang_up and pending is not None:
             pending.found_node_down = True
 
     def node_restarted(self, node: str) -> None:
         """End the operations that were sent to a node while it was down."""
         for pending in self._pending_at(node):
             if pending.found_node_down:
-                self._give_up(pending)
+                self._end_undelivered(pending)
 
-    # From the time an operation is due until a client has it.
+    # Generating the load.
 
     def _start_closed_loop(self) -> None:
-        client_count = self._table.client_count(len(self._nodes))
+        client_count = self._settings.client_count(len(self._nodes))
         for client in self._pool.regulars[:client_count]:
             self._pool.acquire_regular(client)
             self._assign_next(client)
 
     def _start_open_loop(self, rate: float) -> None:
         # Each arrival starts `burst` operations, so arrivals must be that much rarer than operations.
-        times = arrivals(rate / self._table.burst, random_stream(self._seed, "arrivals"))
+        times = arrivals(rate / self._settings.burst, random_stream(self._seed, "arrivals"))
         # Clients take turns, and every node must get the same share of the load. So the same number of clients takes
         # part for each node: with 7 clients and 3 nodes, only the first 6.
         clients_per_node = len(self._pool.regulars) // len(self._nodes)
@@ -270,12 +246,12 @@ class Clients:
         def arrive() -> None:
             if self._is_load_running:
                 self._schedule_arrival(times, turns)
-                for _ in range(self._table.burst):
-                    self._arrive(due_ns, next(turns))
+                for _ in range(self._settings.burst):
+                    self._generate(due_ns, next(turns))
 
         self._host.call_at(due_ns, arrive)
 
-    def _arrive(self, due_ns: int, client: Client) -> None:
+    def _generate(self, due_ns: int, client: Client) -> None:
         """Choose the operation that is due at this client's node. Any idle client of that node may send it."""
         invocation = self._workload.next(client.number, self._random)
         if invocation is None:
@@ -312,6 +288,8 @@ class Clients:
             return True
         return self.shed_filter is not None and self.shed_filter(invocation, node)
 
+    # Finding a client for an operation.
+
     def _submit(self, due: DueOperation, home: str) -> None:
         """Give an operation to a client of the node that it names, or else of `home`."""
         if due.invocation.node in self._nodes:
@@ -331,32 +309,36 @@ class Clients:
         self._record_outcome(sender, node, due.invocation, Outcome("fail", error=[NOT_SENT, why]))
 
     def _assign_next(self, client: Client) -> None:
-        """Give a free client its next operation, or return it to the pool if there is none.
-
-        The backlog of its node comes first, then the final reads, and then a new operation of a closed loop.
-        """
+        """Have a free client send its next operation, or return it to the pool if there is none."""
         now_ns = self._host.now_ns()
         self._expire_backlog(client.home, now_ns)
-        backlog = self._backlogs[client.home]
-        is_closed_loop = self._is_load_running and self._table.rate is None and not client.is_spare
-        if backlog:
-            self._invoke(client, backlog.popleft())
-        elif self._final_reads:
-            self._invoke(client, DueOperation(self._final_reads.popleft(), now_ns))
+        due = self._take_next(client, now_ns)
+        if due is None:
+            self._pool.release(client)
         else:
-            invocation = self._workload.next(client.number, self._random) if is_closed_loop else None
-            if invocation is None:
-                self._pool.release(client)
-            else:
-                self._invoke(client, DueOperation(invocation, now_ns))
+            self._invoke(client, due)
+
+    def _take_next(self, client: Client, now_ns: int) -> DueOperation | None:
+        """Take an operation from the node's backlog, or else a final read, or else a new one of a closed loop."""
+        backlog = self._backlogs[client.home]
+        if backlog:
+            return backlog.popleft()
+        if self.final_reads.unsent:
+            return DueOperation(self.final_reads.unsent.popleft(), now_ns)
+
+        is_closed_loop = self._is_load_running and self._settings.rate is None
+        if not is_closed_loop or client.is_spare:
+            return None
+        invocation = self._workload.next(client.number, self._random)
+        return None if invocation is None else DueOperation(invocation, now_ns)
 
     def _expire_backlog(self, home: str, now_ns: int) -> None:
         """Fail the operations that have waited so long for a client that no time is left for an answer."""
         backlog = self._backlogs[home]
-        while backlog and now_ns - backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
+        while backlog and now_ns - backlog[0].time_ns > MAX_BACKLOG_SHARE * self._timeout_ns:
             self._record_not_sent(backlog.popleft(), home, ALL_CLIENTS_BUSY)
 
-    # From sending an operation until it ends.
+    # Sending an operation.
 
     def _invoke(self, client: Client, due: DueOperation) -> None:
         node = due.invocation.node or client.home
@@ -378,15 +360,17 @@ class Clients:
             body |= pending.invocation.extra
         self._host.send(pending.client.id, pending.node, body)
 
+    # Asking another node after a refusal, with `retry = "elsewhere"`.
+
     def _may_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
         """Return whether a refused operation may go to another node, as a write may after a follower refused it."""
         return (
-            self._table.options.get("retry") == "elsewhere"
+            self._settings.options.get("retry") == "elsewhere"
             and pending.invocation.node is None
             and refusal.get("code") == ErrorCode.TEMPORARILY_UNAVAILABLE
         )
 
-    def _redirect(self, pending: PendingOperation, refusal: Body) -> bool:
+    def _try_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
         """Send an operation to the leader that the refusal names, or to the next node. False if no time is left."""
         leader = refusal.get("leader")
         if leader in self._nodes and leader != pending.node:
@@ -397,7 +381,7 @@ class Clients:
 
     def _try_next_node(self, pending: PendingOperation) -> bool:
         """Send an operation to the next node after a pause. Return False if it would time out before that."""
-        resend_ns = self._host.now_ns() + RETRY_PAUSE_NS
+        resend_ns = self._host.now_ns() + REDIRECT_PAUSE_NS
         if resend_ns >= pending.sent_ns + self._timeout_ns:
             return False
         position = self._nodes.index(pending.node)
@@ -412,6 +396,8 @@ class Clients:
         self._host.call_at(resend_ns, resend)
         return True
 
+    # Ending an operation.
+
     def _time_out(self, client: Client) -> None:
         pending = client.pending
         assert pending is not None, "the end of an operation cancels its timeout"
@@ -419,17 +405,20 @@ class Clients:
         # requests to it fail for certain, so they do not weaken the checks.
         if not pending.found_node_down and self._last_reply_ns[pending.node] <= pending.sent_ns:
             self._silent_nodes.add(pending.node)
-        self._give_up(pending)
+        self._end_unanswered(pending, "net-timeout")
 
-    def _give_up(self, pending: PendingOperation, error: str = "net-timeout") -> None:
+    def _end_unanswered(self, pending: PendingOperation, error: str) -> None:
         """End an operation that got no answer. It has failed for certain only if no running node received it."""
         if pending.found_node_down:
-            self._complete(pending, Outcome("fail", error=["connection-refused"]))
+            self._end_undelivered(pending)
         else:
             self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
 
+    def _end_undelivered(self, pending: PendingOperation) -> None:
+        self._complete(pending, Outcome("fail", error=["connection-refused"]))
+
     def _complete(self, pending: PendingOperation, outcome: Outcome, overhead_ns: int = 0) -> None:
-        """Record the end of an operation, and free its client."""
+        """Record the end of an operation, schedule a retry if the workload wants one, and reuse the client."""
         client = pending.client
         invocation = pending.invocation
         pending.cancel_timeout()
@@ -444,7 +433,7 @@ class Clients:
 
         client.pending = None
         client.msg_id += 1  # A late reply to this operation must not match the next one.
-        if outcome.type == "info":
+        if outcome.type == "info":  # The operation may still take effect, so the client continues under a new ID.
             self._pool.renew(client)
         self._assign_next(client)
 
@@ -462,30 +451,23 @@ class Clients:
     def _record_outcome(
         self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int = 0
     ) -> Operation:
-        """Record how an operation ended, and queue the final read that follows from it, if any."""
-        if invocation.probe and not invocation.retries:  # A retry is a probe too, but `probe` has not counted it.
+        """Tell the workload and the history how an operation ended. The workload may ask for a further final read."""
+        if invocation.probe and not invocation.retries:  # A retry is a probe too, but `send_probe` has not counted it.
             self.pending_probes -= 1
         next_final = self._workload.observe(invocation, outcome)
         row = self._log.record_outcome(sender, node, invocation, outcome, overhead_ns)
         if invocation.final:
             self._end_final_read(invocation, row)
         if next_final is not None:
-            self._final_reads.append(next_final)
+            self.final_reads.unsent.append(next_final)
         return row
 
     def _end_final_read(self, read: Invocation, row: Operation) -> None:
-        """Count a final read that was answered, or put it in `unanswered_final_reads`.
-
-        The other reads for the same node would probably each wait for a timeout too. So they go into that list unsent.
-        """
-        if row.type == "ok" or (row.refused and read.f in self._workload.exclusive):
+        is_answered = row.type == "ok" or (row.refused and read.f in self._workload.exclusive)
+        if is_answered:
             self.tally.final_answers += 1
-            return
-        if read.node:
-            self.unanswered_final_reads += [other for other in self._final_reads if other.node == read.node]
-            self._final_reads = deque(other for other in self._final_reads if other.node != read.node)
-        # This read goes last. If it is the only one that fails, the others then get their turn in the next round.
-        self.unanswered_final_reads.append(read)
+        else:
+            self.final_reads.postpone(read)
 
     def _find_pending(self, client_id: str, msg_id: int | None) -> PendingOperation | None:
         """Return the operation that waits for a reply to this message, if any."""
@@ -498,22 +480,6 @@ class Clients:
         return [pending for pending in self._pool.pending() if pending.node == node]
 
 
-class ClientHost(Protocol):
-    """The clock, the network and the history, as clients use them."""
-
-    def now_ns(self) -> int:
-        """Return the run's time."""
-
-    def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:
-        """Run an action at that time."""
-
-    def send(self, client: str, dest: str, body: Body) -> None:
-        """Send a client's message."""
-
-    def operation(self, row: Operation) -> None:
-        """Add a row to the history."""
-
-
 class DueOperation(NamedTuple):
     """An operation and the time at which it should be sent."""
 
@@ -523,7 +489,7 @@ class DueOperation(NamedTuple):
     """How late chaosctl's timer was for it."""
 
 
-class Timer(Protocol):
-    """An action that `ClientHost.call_at` has scheduled."""
+class OutcomeCallback(Protocol):
+    """Is told how an operation ended. `first_node` is the node that it was sent to, before any redirect."""
 
-    def cancel(self) -> None: ...
+    def __call__(self, invocation: Invocation, first_node: str, sent_ns: int, row: Operation, /) -> None: ...

@@ -80,14 +80,14 @@ class Kafka(Workload):
 
     def __post_init__(self) -> None:
         self._next_message = count(1)
-        self._keys = [str(number) for number in range(self.options.keys)]  # The logs that still get messages.
+        self._open_keys = [str(number) for number in range(self.options.keys)]  # The logs that still get messages.
         self._next_keys = map(str, count(self.options.keys))
         self._send_counts: Counter[str] = Counter()
 
-        # The highest offset of each log, over all clients:
-        self._newest: Offsets = {}  # that a send or a poll has returned,
-        self._polled: Offsets = {}  # that a poll has returned,
-        self._committed: Offsets = {}  # and that a successful commit has named.
+        # These are shared by all clients.
+        self._highest_known: Offsets = {}  # From sends and polls.
+        self._highest_polled: Offsets = {}
+        self._highest_committed: Offsets = {}
 
         # The logs whose polled offset is above their committed one. To compute this for each operation would get slower
         # with every log that is replaced.
@@ -101,14 +101,14 @@ class Kafka(Workload):
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.sends:
-            return self._next_send(random.choice(self._keys))
+            return self._next_send(random.choice(self._open_keys))
         # Of the other operations, one in five is a commit and one in five lists the committed offsets. The rest are
         # polls, and so is a commit or a listing that is not possible now.
         match random.randrange(5):
             case 0 if self._uncommitted_keys and not self._is_committing and self.options.commits:
                 return self._next_commit()
-            case 1 if self._committed:
-                newest_keys = islice(reversed(self._committed), self.options.keys)
+            case 1 if self._highest_committed:
+                newest_keys = islice(reversed(self._highest_committed), self.options.keys)
                 return Invocation("list_committed_offsets", sorted(newest_keys))
         return self._next_poll(random)
 
@@ -150,25 +150,25 @@ class Kafka(Workload):
         match invocation.f:
             case "send":
                 key, _message = invocation.value
-                _raise_offsets(self._newest, {key: outcome.value})
+                _advance_offsets(self._highest_known, {key: outcome.value})
             case "poll":
                 highest = {key: _highest_offset(log) for key, log in outcome.value.items() if log}
-                _raise_offsets(self._newest, highest)
-                _raise_offsets(self._polled, highest)
+                _advance_offsets(self._highest_known, highest)
+                _advance_offsets(self._highest_polled, highest)
                 self._update_uncommitted(highest)
             case "commit_offsets":
-                _raise_offsets(self._committed, invocation.value)
+                _advance_offsets(self._highest_committed, invocation.value)
                 self._update_uncommitted(invocation.value)
         return self._next_final_read(invocation, outcome) if invocation.final else None
 
     def final(self) -> list[Invocation]:
         """Poll the first log and list the committed offsets on every node. `observe` continues from there."""
         reads = []
-        if self._newest:
-            first_log = {min(self._newest): 0}
+        if self._highest_known:
+            first_log = {min(self._highest_known): 0}
             reads += [Invocation("poll", first_log, node=node, final=True) for node in self.nodes]
-        if self._committed:
-            keys = sorted(self._committed)
+        if self._highest_committed:
+            keys = sorted(self._highest_committed)
             reads += [Invocation("list_committed_offsets", keys, node=node, final=True) for node in self.nodes]
         return reads
 
@@ -178,29 +178,29 @@ class Kafka(Workload):
         """Return a send of a new message. If that fills the log, a new log takes its place."""
         self._send_counts[key] += 1
         if self._send_counts[key] == self.options.writes_per_key:
-            self._keys[self._keys.index(key)] = next(self._next_keys)
+            self._open_keys[self._open_keys.index(key)] = next(self._next_keys)
         return Invocation("send", [key, next(self._next_message)])
 
     def _next_poll(self, random: Random) -> Invocation:
         """Return a poll of all logs in use, from the first unread offset. One in four also rereads a few messages."""
         reread = random.choice((0, 0, 0, random.randint(1, MAX_REREAD_MESSAGES)))
-        first_unread = {key: self._polled.get(key, NO_OFFSET) + 1 for key in self._keys}
+        first_unread = {key: self._highest_polled.get(key, NO_OFFSET) + 1 for key in self._open_keys}
         return Invocation("poll", {key: max(0, offset - reread) for key, offset in first_unread.items()})
 
     def _next_commit(self) -> Invocation:
         """Return a commit of everything that was polled since the last one."""
         self._is_committing = True
         keys = sorted(self._uncommitted_keys, key=lambda key: self._poll_order[key])
-        return Invocation("commit_offsets", {key: self._polled[key] for key in keys})
+        return Invocation("commit_offsets", {key: self._highest_polled[key] for key in keys})
 
     def _update_uncommitted(self, keys: Iterable[str]) -> None:
         """Note which of these logs have been polled beyond their committed offset."""
         for key in keys:
-            if key not in self._polled:  # A script may commit a log that no client has polled.
+            if key not in self._highest_polled:  # A script may commit a log that no client has polled.
                 continue
             if key not in self._poll_order:
                 self._poll_order[key] = len(self._poll_order)
-            if self._polled[key] > self._committed.get(key, NO_OFFSET):
+            if self._highest_polled[key] > self._highest_committed.get(key, NO_OFFSET):
                 self._uncommitted_keys.add(key)
             else:
                 self._uncommitted_keys.discard(key)
@@ -222,19 +222,19 @@ class Kafka(Workload):
         for key in next_offsets:
             for offset, _message in logs.get(key, ()):
                 next_offsets[key] = max(next_offsets[key], offset + 1)
-        unread = {key: offset for key, offset in next_offsets.items() if offset <= self._newest[key]}
+        unread = {key: offset for key, offset in next_offsets.items() if offset <= self._highest_known[key]}
         attempts = self._count_attempt(poll, made_progress=next_offsets != poll.value)
         if unread and attempts < MAX_FINAL_ATTEMPTS:
             return unread
         self._reset_attempts(poll)
 
         # Each node goes through the logs in the order of their keys as text, starting where `final` does.
-        later_keys = [key for key in self._newest if key > max(poll.value)]
+        later_keys = [key for key in self._highest_known if key > max(poll.value)]
         return {min(later_keys): 0} if later_keys else {}
 
     def _keys_to_list(self, listing: Invocation, offsets: Offsets) -> list[str]:
         """Return the keys to ask for again, because the node has not shown their latest commit."""
-        stale = [key for key in listing.value if offsets.get(key, NO_OFFSET) < self._committed[key]]
+        stale = [key for key in listing.value if offsets.get(key, NO_OFFSET) < self._highest_committed[key]]
         attempts = self._count_attempt(listing, made_progress=False)
         if stale and attempts < MAX_FINAL_ATTEMPTS:
             return stale
@@ -263,7 +263,7 @@ def _highest_offset(log: Log) -> int:
     return max(offsets)
 
 
-def _raise_offsets(known: Offsets, seen: Offsets) -> None:
+def _advance_offsets(known: Offsets, seen: Offsets) -> None:
     """Raise the `known` offsets to those in `seen`."""
     for key, offset in seen.items():
         known[key] = max(offset, known.get(key, NO_OFFSET))

@@ -59,9 +59,9 @@ class Lock(Workload):
         """
         name = f"c{client + 1}"
         if self._possible_holders[name] and not self.is_holding:
-            return self.scripted("release", self._possible_holders[name].pop(0))
+            return _release(self._possible_holders[name].pop(0))
         self._acquire_counts[client] += 1
-        return self.scripted("acquire", f"{name}-{self._acquire_counts[client]}")
+        return Invocation("acquire", {"owner": f"{name}-{self._acquire_counts[client]}"})
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return acquires to send at the same moment. If the lock may be held, return releases for the next race."""
@@ -75,7 +75,7 @@ class Lock(Workload):
         if releases:
             return releases
         # No holder is known, but an unanswered acquire may have arrived after its own release.
-        return [self.scripted("release", owner) for owner in reversed(self._unanswered_owners)]
+        return [_release(owner) for owner in reversed(self._unanswered_owners)]
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an operation of the owner that the step names."""
@@ -96,12 +96,12 @@ class Lock(Workload):
     def observe(self, invocation: Invocation, outcome: Outcome) -> None:
         """Note who may hold the lock. An acquire without an answer may have succeeded, and must be released too."""
         owner = invocation.value["owner"]
-        client = owner.partition("-")[0]
-        self._possible_holders[client] = [other for other in self._possible_holders[client] if other != owner]
+        client_name = owner.partition("-")[0]
+        self._possible_holders[client_name] = [other for other in self._possible_holders[client_name] if other != owner]
         if invocation.f == "acquire" and outcome.type == "info":
             self._unanswered_owners.append(owner)
         if _may_hold_after(invocation, outcome):
-            self._possible_holders[client].append(owner)
+            self._possible_holders[client_name].append(owner)
 
     def final(self) -> list[Invocation]:
         """Release the lock for every possible holder, because the service may outlive the run."""
@@ -113,7 +113,11 @@ class Lock(Workload):
         # Forget the owners now, so that `next` does not send a second release while this one is under way. If a release
         # leaves the lock possibly held, `observe` adds its owner again.
         self._possible_holders.clear()
-        return [self.scripted("release", owner) for owner in owners]
+        return [_release(owner) for owner in owners]
+
+
+def _release(owner: str) -> Invocation:
+    return Invocation("release", {"owner": owner})
 
 
 def _may_hold_after(invocation: Invocation, outcome: Outcome) -> bool:

@@ -98,6 +98,7 @@ class Commutative(Workload):
     """The field of a request that carries the update."""
     read_field: ClassVar[str] = "value"
     """The field of `read_ok` that carries the result."""
+    read_type: ClassVar[type] = list
 
     def __post_init__(self) -> None:
         self._next_element = count()
@@ -132,17 +133,12 @@ class Commutative(Workload):
         if invocation.f != "read":
             return Outcome("ok", invocation.value)
         value = reply[self.read_field]
-        expects_list = self.is_valid_read([])
-        if value is None and expects_list:  # Go encodes an empty list as null, and Maelstrom accepts that.
+        if value is None and self.read_type is list:  # Go encodes an empty list as null, and Maelstrom accepts that.
             value = []
-        if not self.is_valid_read(value):
+        if type(value) is not self.read_type:
             quoted = msgspec.json.encode(value).decode()[:MAX_QUOTED_CHARS]
             raise ValueError(f"a read_ok whose `{self.read_field}` is {quoted}")
         return Outcome("ok", value)
-
-    def is_valid_read(self, value: Any) -> bool:
-        """Return whether a read's result has the right type."""
-        return isinstance(value, list)
 
     def final(self) -> list[Invocation]:
         return [Invocation("read", node=node, final=True) for node in self.nodes]
@@ -173,15 +169,13 @@ class GCounter(Commutative):
     """Clients `add` 0 to 4 to one counter, and `read` it."""
 
     update_field = "delta"
+    read_type = int
     ambiguous = frozenset({"add"})  # A sum does not show which of the unanswered adds it includes.
     min_delta: ClassVar[int] = 0
     max_delta: ClassVar[int] = 4
 
     def next_update(self, random: Random) -> int:
         return random.randint(self.min_delta, self.max_delta)
-
-    def is_valid_read(self, value: Any) -> bool:
-        return type(value) is int
 
 
 class PnCounter(GCounter):

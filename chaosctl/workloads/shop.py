@@ -72,8 +72,10 @@ class Shop(Workload):
         roll = random.random()
         if roll < self.options.tracks and self._order_count:
             return Invocation("track", random.randint(1, self._order_count))
-        f = "order" if roll < self.options.tracks + self.options.orders else "browse"
-        return self.scripted(f, random.randrange(self.options.items))
+        item = random.randrange(self.options.items)
+        if roll < self.options.tracks + self.options.orders:
+            return self._new_order(item)
+        return Invocation("browse", item)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Accept an item for `browse` and `order`, an order number for `track`, and no value for final reads."""
@@ -84,10 +86,7 @@ class Shop(Workload):
         if not isinstance(value, int) or value < 0:
             meaning = "an order" if f == "track" else "an item, from 0"
             raise ValueError(f"{f} takes a whole number: {meaning}")
-        if f != "order":
-            return Invocation(f, value)
-        self._order_count += 1
-        return Invocation("order", {"number": self._order_count, "item": value})
+        return self._new_order(value) if f == "order" else Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "order":
@@ -115,6 +114,10 @@ class Shop(Workload):
 
     def final(self) -> list[Invocation]:
         return [Invocation(f, node=node, final=True) for f, nodes in self._final_read_nodes.items() for node in nodes]
+
+    def _new_order(self, item: int) -> Invocation:
+        self._order_count += 1
+        return Invocation("order", {"number": self._order_count, "item": item})
 
 
 def _order_row(row: list[object]) -> list[int | str]:

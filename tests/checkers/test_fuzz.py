@@ -135,7 +135,7 @@ MUTANTS = [
     ("returned reads still fit", PLAN, "self._reads_by_state = {}", "pass"),
     ("reads never take effect", SEARCH, "needed &= ~point.reads_by_state.get(state, 0)", "pass"),
     ("symmetry keeps the last to return", PLAN, "in reversed(updates):", "in updates:"),
-    ("all operations are equal", PLAN, "Pending(return_row, bit, kind,", "Pending(return_row, bit, 0,"),
+    ("all operations are equal", PLAN, "Pending(return_row, bit, opcode,", "Pending(return_row, bit, 0,"),
     ("every operation is overwritten", SEARCH, "needed & point.blind if", "needed if"),
     ("every update overwrites", SEARCH, "point.blind if is_blind else 0", "point.blind"),
     ("a reused bit stays blind", PLAN, "self._blind &= ~point.bit", "pass"),

@@ -191,21 +191,21 @@ def test_operations_without_a_model_are_unknown():
 def test_an_exhausted_budget_is_unknown():
     run = _impossible_dequeue(concurrent_enqueues=8)
     calls = calls_of(run.recording())
-    assert judge_objects({"q": calls}, Queue(), budgets=(10, 100)).valid == "unknown"
+    assert judge_objects(run.recording(), {"q": calls}, Queue(), budgets=(10, 100)).valid == "unknown"
 
 
 def test_a_search_that_would_take_too_much_memory_is_unknown(monkeypatch):
     monkeypatch.setattr(linearizable_search, "MAX_MEMORY_BYTES", 100_000)
     run = _impossible_dequeue(concurrent_enqueues=8)
-    assert judge_objects({"q": calls_of(run.recording())}, Queue()).valid == "unknown"
+    assert judge_objects(run.recording(), {"q": calls_of(run.recording())}, Queue()).valid == "unknown"
 
 
 def test_all_objects_share_a_budget(monkeypatch):
     run = _impossible_dequeue(concurrent_enqueues=4)
     queues = {"q": calls_of(run.recording())}
-    assert judge_objects(queues, Queue()).valid == "fail"
+    assert judge_objects(run.recording(), queues, Queue()).valid == "fail"
     monkeypatch.setattr(linearizable, "MAX_TOTAL_CONFIGURATIONS", 10)
-    assert judge_objects(queues, Queue()).valid == "unknown"
+    assert judge_objects(run.recording(), queues, Queue()).valid == "unknown"
 
 
 def test_equal_writes_without_answers_do_not_multiply_the_search():

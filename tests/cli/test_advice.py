@@ -22,7 +22,7 @@ COMMAND_FILES = {f"cli/{entry.function.partition(':')[0]}.py": name for name, en
 PRINTED_BY = COMMAND_FILES | {
     "cli/histories.py": "check",
     "cli/history_inference.py": "check",
-    "cli/history_kinds.py": "check",
+    "cli/data_types.py": "check",
     "experiment/diagnostics.py": "run validate sweep explore compare",
     "experiment/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",

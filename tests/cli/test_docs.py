@@ -206,7 +206,7 @@ def test_gitlab_job_finds_its_junit_file(checkout):
 def test_commands_in_descriptions_are_valid():
     """`make conformance` runs them, with one seed; CI sees that their options and files exist."""
     command_texts = set()
-    for name in library.names():
+    for name in library.experiment_names():
         description = load_file(library.find_experiment(name), catalogue()).description
         command_texts.update(" ".join(command.words) for command in inline_commands(description))
     assert len(command_texts) > 15, "the search must find the commands"
@@ -239,6 +239,8 @@ def test_the_reference_is_up_to_date():
 def test_published_findings_name_their_source_and_a_control():
     findings = write_findings.findings()
     assert all(re.search(r"\S https://\S+$", experiment.expect.source) for experiment in findings.values())
-    assert {experiment.expect.control for experiment in findings.values()} <= set(library.names()) - set(findings)
+    assert {experiment.expect.control for experiment in findings.values()} <= set(library.experiment_names()) - set(
+        findings
+    )
     table = write_findings.TABLE.findall((DOCS / "results.md").read_text("utf-8"))[0]
     assert set(re.findall(r"^\| `(\S+)`", table, re.MULTILINE)) <= set(findings), "make findings"

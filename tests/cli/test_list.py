@@ -35,7 +35,7 @@ def test_whole_catalogue_is_listed():
     document = json.loads(run_list("--json").stdout)
     for kind in ("patterns", "workloads", "faults", "checks"):
         assert [row["name"] for row in document[kind]] == list(getattr(names, kind))
-    assert {row["name"] for row in document["metrics"]} == set(names.metrics())
+    assert {row["name"] for row in document["metrics"]} == set(names.dimensions_by_metric())
 
 
 @pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "checks", "metrics"])

@@ -13,7 +13,7 @@ from chaosctl.experiment import library
 from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS, IS_FULL, text_of
 
-BUILT_IN = set(library.names())
+BUILT_IN = set(library.experiment_names())
 
 SAMPLE = [
     "paxos/minority-partition",

@@ -139,18 +139,18 @@ UNIT_BY_METRIC = {"availability": "share", "longest-unavailability": "s", "elect
 @pytest.fixture(scope="session")
 def catalogue() -> Catalogue:
     return Catalogue(
-        check=lambda _name: object,
+        load_check=lambda _name: object,
         systems=(),
-        system={}.__getitem__,
+        load_system={}.__getitem__,
         patterns=tuple(PATTERNS),
-        pattern=PATTERNS.__getitem__,
+        load_pattern=PATTERNS.__getitem__,
         faults=tuple(FAULTS),
-        fault=FAULTS.__getitem__,
+        load_fault=FAULTS.__getitem__,
         workloads=tuple(OPERATIONS_BY_WORKLOAD),
         workload_options=lambda name: RegisterOptions if name == "register" else WorkloadOptions,
         workload_operations=OPERATIONS_BY_WORKLOAD.__getitem__,
         checks=("linearizable", "election-safety", "progress"),
-        metrics=lambda: DIMENSIONS_BY_METRIC,
+        dimensions_by_metric=lambda: DIMENSIONS_BY_METRIC,
         metric_unit=UNIT_BY_METRIC.__getitem__,
         metric_needs=lambda _name: (),
         metric_types=lambda _name: (),

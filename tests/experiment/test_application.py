@@ -17,7 +17,7 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.application import SERVER_PORTS
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
-from chaosctl.runner.plan import check_names
+from chaosctl.runner.plan import select_checks
 
 ROOT = Path(__file__).parents[2]
 SHOP = ROOT / "examples/shop/outbox.toml"
@@ -73,7 +73,7 @@ def test_operations_decide_the_checks_in_both_forms_of_a_service(table, operatio
     """
     experiment = load(text, catalogue())
 
-    assert check in check_names(experiment, None)
+    assert check in select_checks(experiment, None)
     assert len(experiment.system.node_names()) == 2
     assert load(dump(experiment), catalogue()) == experiment
 

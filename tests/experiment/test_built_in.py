@@ -17,7 +17,10 @@ pytestmark = pytest.mark.xdist_group("built-in")  # So that one worker loads the
 @pytest.fixture(scope="module")
 def experiments():
     """Return all built-in experiments by name. Loading fails if one is invalid."""
-    return {name: load_file(library.folder() / f"{name}.toml", catalogue()) for name in library.names()}
+    return {
+        name: load_file(library.experiments_folder() / f"{name}.toml", catalogue())
+        for name in library.experiment_names()
+    }
 
 
 def test_every_experiment_has_a_description(experiments):
@@ -37,6 +40,8 @@ def test_every_pattern_and_system_has_an_experiment(experiments):
 
 
 def test_every_folder_has_exactly_one_experiment_to_start_with():
-    all_folders = {dirname(name) for name in library.names()}
-    folders_of_starting_points = [dirname(name) for name in library.names() if library.is_starting_point(name)]
+    all_folders = {dirname(name) for name in library.experiment_names()}
+    folders_of_starting_points = [
+        dirname(name) for name in library.experiment_names() if library.is_starting_point(name)
+    ]
     assert sorted(folders_of_starting_points) == sorted(all_folders)

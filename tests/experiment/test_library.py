@@ -13,7 +13,7 @@ def built_in(tmp_path, monkeypatch):
     for name in ("raft-election/leader-crash", "raft-election/split", "paxos/split", "paxos/dueling"):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / f"{name}.toml").write_text("")
-    monkeypatch.setattr(library, "folder", lambda: root)
+    monkeypatch.setattr(library, "experiments_folder", lambda: root)
     empty = tmp_path / "empty"
     empty.mkdir()
     monkeypatch.chdir(empty)

@@ -25,7 +25,10 @@ def validator():
 
 
 def test_built_in_experiments_match_the_schema(validator):
-    built_in = {name: (library.folder() / f"{name}.toml").read_text(encoding="utf-8") for name in library.names()}
+    built_in = {
+        name: (library.experiments_folder() / f"{name}.toml").read_text(encoding="utf-8")
+        for name in library.experiment_names()
+    }
     assert {name for name, text in built_in.items() if not validator.is_valid(tomli.loads(text))} == set()
 
 

@@ -153,7 +153,7 @@ def mask_byte_by_byte(text: str) -> str:
     ],
 )
 def test_a_log_is_masked_however_the_secret_is_encoded_and_split(leak):
-    placeholder = masking.store("token", CREDENTIAL)
+    placeholder = masking.store_in_environment("token", CREDENTIAL)
     unmasked = mask_byte_by_byte(leak).replace(placeholder, "")
     assert len(unmasked) <= 9  # Room for quotes, or for the user name and the last group of base64.
 

@@ -10,8 +10,8 @@ import pytest
 from chaosctl.cli import plans
 from chaosctl.errors import ExitCode
 from chaosctl.runner import slow_motion
-from chaosctl.runner.plan import MAX_SCRIPT_DELAY_S, Plan, TimeLimit
-from chaosctl.runtimes import delays
+from chaosctl.runner.plan import MAX_SCRIPT_STALL_S, Plan, TimeLimit
+from chaosctl.runtimes import cpu_probe
 from tests.conftest import plan_of
 
 EXPERIMENT = """
@@ -40,12 +40,12 @@ HEARTBEAT_S = 0.02
 LATENCY_S = 0.001
 """The default latency of a link."""
 
-NO_STALLS = delays.StallSummary(longest_s=0.0, mean_s=0.0)
+NO_STALLS = cpu_probe.StallSummary(longest_s=0.0, mean_s=0.0)
 
 
 def stall_needing(slowdown, limit_s):
     """Return the length of a stall that fits into `limit_s` at this slowdown, but not at the next lower one."""
-    return (slowdown - 0.5) * limit_s / delays.SAFETY_FACTOR
+    return (slowdown - 0.5) * limit_s / cpu_probe.SAFETY_FACTOR
 
 
 def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
@@ -72,7 +72,7 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
         pytest.param(stall_needing(1, HEARTBEAT_S), 0, [], 1, id="idle"),
         pytest.param(stall_needing(15, HEARTBEAT_S), 0, [], 15, id="longest-stall"),
         pytest.param(0.19, 0, ["system.options.heartbeat=50ms"], 6, id="longer-heartbeat"),  # 1.5 * 190 / 50 = 5.7
-        pytest.param(stall_needing(14, MAX_SCRIPT_DELAY_S), 0, [SCRIPT], 14, id="scripted-workload"),
+        pytest.param(stall_needing(14, MAX_SCRIPT_STALL_S), 0, [SCRIPT], 14, id="scripted-workload"),
         pytest.param(0, stall_needing(3, LATENCY_S), [], 3, id="mean-stall"),
         pytest.param(0, stall_needing(3, LATENCY_S), [TRIPLE_LATENCY], 1, id="slower-links"),
         pytest.param(stall_needing(8, HEARTBEAT_S), stall_needing(100, LATENCY_S), [], 8, id="latency-out-of-reach"),
@@ -83,7 +83,7 @@ def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, m
     result = SimpleNamespace(exit_code=ExitCode.PASSED)
     run_on_processes = Mock(return_value=result)
     monkeypatch.setattr(slow_motion, "run_on_processes", run_on_processes)
-    monkeypatch.setattr(delays, "measure_stalls", lambda: delays.StallSummary(longest_s, mean_s))
+    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: cpu_probe.StallSummary(longest_s, mean_s))
 
     assert plans.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is result
 
@@ -104,13 +104,13 @@ def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, m
 )
 def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, cpu_share, slowdown):
     """100 nodes need 100 * 100 * 200 us, or 1 s on two CPUs, within five heartbeats. The margin makes that 15."""
-    monkeypatch.setattr(delays, "measure_stalls", lambda: NO_STALLS._replace(cpu_share=cpu_share))
+    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS._replace(cpu_share=cpu_share))
     monkeypatch.setattr("os.cpu_count", lambda: 2)
-    assert delays.choose_slowdown(shortest_timeout=HEARTBEAT_S, latency=LATENCY_S, nodes=nodes) == slowdown
+    assert cpu_probe.choose_slowdown(timeout_s=HEARTBEAT_S, latency_s=LATENCY_S, node_count=nodes) == slowdown
 
 
 def test_an_unknown_run_on_a_busy_machine_is_repeated_more_slowly(monkeypatch, capsys, tmp_path):
-    monkeypatch.setattr(delays, "measure_stalls", lambda: NO_STALLS)
+    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
     monkeypatch.setattr(Plan, "shortest_timeout", TimeLimit(1e-6, "timeout"))  # Any machine is too busy for this.
     unreachable_threshold = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]
     finished = plans.run_one(plan_of(EXPERIMENT, overrides=unreachable_threshold), tmp_path, simulate=False)
@@ -132,7 +132,7 @@ def test_a_slower_repetition_confirms_a_suspected_check_but_does_not_clear_it(
         SimpleNamespace(verdict=SimpleNamespace(verdict=second_verdict)),
     ]
     remaining_runs = iter(runs)
-    monkeypatch.setattr(delays, "measure_stalls", lambda: NO_STALLS)
+    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
     monkeypatch.setattr(slow_motion, "slowdown_needed", lambda _: 5)
     monkeypatch.setattr(slow_motion, "run_on_processes", lambda *_: next(remaining_runs))
     assert slow_motion.run_slow_enough(plan_of(EXPERIMENT), tmp_path) is runs[index_of_kept_run]

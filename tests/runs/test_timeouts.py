@@ -85,20 +85,22 @@ def test_a_fault_that_comes_before_the_first_election_is_named():
 
 
 def test_heartbeats_stay_shorter_than_a_configured_timeout():
-    lengths = plan_of(on_slow_network("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
+    lengths = plan_of(
+        on_slow_network("primary-backup"), overrides=["system.options.suspect=250ms"]
+    ).timeouts.seconds_by_option
     assert 3 * lengths["heartbeat"] < lengths["suspect"]
 
 
 @pytest.mark.parametrize("option", ["reconcile", "lock_timeout"])
 def test_grace_ignores_an_effectively_infinite_timeout(option):
     text = on_slow_network("outbox")
-    assert plan_of(text, overrides=[f"system.options.{option}=1h"]).grace == plan_of(text).grace
-    assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace > 30
+    assert plan_of(text, overrides=[f"system.options.{option}=1h"]).grace_s == plan_of(text).grace_s
+    assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace_s > 30
 
 
 def test_a_latency_without_a_finite_mean_gives_a_finite_run():
     heavy_tail = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
-    assert plan_of(on_slow_network("raft"), overrides=[heavy_tail]).grace < 10
+    assert plan_of(on_slow_network("raft"), overrides=[heavy_tail]).grace_s < 10
 
 
 def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):

@@ -19,7 +19,7 @@ import trio
 
 from chaosctl.errors import RunError
 from chaosctl.node.host import Settings
-from chaosctl.runtimes.delays import MANY_NODES
+from chaosctl.runtimes.cpu_probe import MANY_NODES
 from chaosctl.runtimes.processes import Processes
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.supervisor import Supervisor
@@ -35,6 +35,7 @@ from tests.runtimes.leftovers import (
 
 pytestmark = pytest.mark.processes
 
+STOPPED, SLEEPING = "T", "S"
 MIB = 1 << 20
 MANY_LINES = 5_000
 """Far more than one read of a pipe returns."""
@@ -99,6 +100,11 @@ class Cluster:
 def is_running(pid):
     """Return whether a process exists. `pid` is a line of output, as from `echo $!`."""
     return Path("/proc", pid.decode()).exists()
+
+
+def state_of(pid):
+    """Return the letter for the state of a process, as `ps` shows it."""
+    return Path("/proc", pid.decode(), "stat").read_text().rpartition(")")[2].split()[0]
 
 
 @pytest.fixture
@@ -236,6 +242,23 @@ def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
         assert cluster.lines["n1"] == [b"awake"]
         cluster.runtime.resume("n1")
         await cluster.wait_until(lambda: len(cluster.lines["n1"]) == accepted + 1)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("is_adapter", "parent_state"), [(False, STOPPED), (True, SLEEPING)])
+def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, is_adapter, parent_state):
+    """PostgreSQL's first process accepts connections. If it went on, a paused server would serve new clients."""
+
+    async def scenario(cluster):
+        command = ("sh", "-c", "sleep 1000 & echo $$; echo $!; wait")
+        settings = Settings(directory=str(cluster.folder / "data"))
+        cluster.runtime.start(Launch("db", 0, command, settings, has_detached_children=True, is_adapter=is_adapter))
+        await cluster.wait_until(lambda: len(cluster.lines["db"]) == 2)
+        parent, child = cluster.lines["db"]
+
+        cluster.runtime.pause("db")
+        await cluster.wait_until(lambda: (state_of(parent), state_of(child)) == (parent_state, STOPPED))
 
     run(scenario)
 

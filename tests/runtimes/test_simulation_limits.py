@@ -101,7 +101,7 @@ def test_a_killed_role_cannot_send_from_finally() -> None:
 
 def test_hitting_a_limit_makes_the_verdict_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 10)
-    result = run_in_simulation(make_paxos_plan(), results=None)
+    result = run_in_simulation(make_paxos_plan(), results_folder=None)
 
     assert (result.verdict.verdict, result.exit_code) == ("unknown", ExitCode.UNKNOWN)
     assert "10 steps at 0.000000 s" in result.verdict.why

@@ -17,8 +17,9 @@ from chaosctl.metrics.availability_windows import Window
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, compare, on_processes
+from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns
 from chaosctl.search.compare_document import as_document
+from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.variants import list_variants
 from chaosctl.units import NS_PER_S
@@ -110,10 +111,10 @@ def test_columns_take_turns_with_the_same_seeds():
 
     def run(jobs):
         for job in jobs:
-            order.append((job.seed, job.column))
+            order.append((job.seed, job.column_index))
             yield job, make_result(job.seed)
 
-    compare(comparison, run, lambda _: None)
+    fill_columns(comparison, run, lambda _: None)
 
     assert order == [(3, 0), (3, 1), (4, 0), (4, 1), (5, 0), (5, 1)]
     assert [sorted(column.results) for column in comparison.columns] == [[3, 4, 5]] * 2
@@ -126,7 +127,7 @@ def test_interrupt_keeps_results():
         yield next(jobs), make_result(0)
         raise KeyboardInterrupt
 
-    compare(comparison, run, lambda _: None)
+    fill_columns(comparison, run, lambda _: None)
 
     assert comparison.exit_code is ExitCode.INTERRUPTED
     assert as_document(comparison)["columns"][0]["verdicts"] == {"pass": 1}
@@ -221,7 +222,7 @@ def test_the_worst_column_decides_the_exit_code(verdicts, code):
 def test_worker_crash_is_reported():
     comparison = Comparison([Column(label("a"), (), short_experiment())], range(1), "simulation")
 
-    compare(comparison, lambda jobs: ((job, JobFailure("no memory left")) for job in jobs), lambda _: None)
+    fill_columns(comparison, lambda jobs: ((job, JobFailure("no memory left")) for job in jobs), lambda _: None)
 
     assert comparison.exit_code is ExitCode.RUN_ERROR
     assert "no memory left" in render(as_document(comparison), ASCII, 80)
@@ -298,11 +299,11 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     def refuse(plan, _results, **_):
         raise RunError(f"node n1 of seed {plan.seed} would not start")
 
-    monkeypatch.setattr("chaosctl.search.compare.run_on_processes", refuse)
+    monkeypatch.setattr("chaosctl.search.compare_on_processes.run_on_processes", refuse)
     comparison = Comparison([Column(label("a"), (), short_experiment())], range(2), "processes")
     jobs = [ColumnJob(0, SHORT_PAXOS, seed) for seed in comparison.seeds]
 
-    run_jobs = on_processes(comparison, tmp_path)
+    run_jobs = prepare_process_runs(comparison, tmp_path)
     results = [result for _job, result in run_jobs(jobs)]
 
     assert [(result.verdict, result.why) for result in results] == [
@@ -327,12 +328,12 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
         verdict = msgspec.structs.replace(finished.verdict, verdict=verdict_name, exit_code=exit_code)
         return msgspec.structs.replace(finished, verdict=verdict)
 
-    monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
-    monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(slowdowns_alone))
-    monkeypatch.setattr("chaosctl.search.compare.slowdown_needed", lambda _: slowdowns_used[-1] + 1)
+    monkeypatch.setattr("chaosctl.search.compare_on_processes.run_on_processes", run)
+    monkeypatch.setattr("chaosctl.search.compare_on_processes.choose_slowdown", lambda *_: next(slowdowns_alone))
+    monkeypatch.setattr("chaosctl.search.compare_on_processes.slowdown_needed", lambda _: slowdowns_used[-1] + 1)
     comparison = Comparison([Column(label(name), (), short_experiment()) for name in "ab"], range(1), "processes")
 
-    compare(comparison, on_processes(comparison, tmp_path), lambda _: None)
+    fill_columns(comparison, prepare_process_runs(comparison, tmp_path), lambda _: None)
 
     assert slowdowns_used == slowdowns
     assert f"all {slowdowns[-1]} times slower" in render(as_document(comparison), ASCII, 80)

@@ -75,7 +75,7 @@ def test_all_single_faults_take_effect_and_pass() -> None:
     exploration = explore_two_phase_commit()
     assert exploration.without_faults.verdict == "pass"
     assert exploration.counterexamples == []
-    assert dict(exploration.unknown) == {}
+    assert dict(exploration.unknown_by_reason) == {}
     assert exploration.missed == 0
     assert exploration.passed == exploration.singles.tried == exploration.singles.total > 100
     assert exploration.exit_code == ExitCode.PASSED

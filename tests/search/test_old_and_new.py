@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode
-from chaosctl.search.compare_document import describe_regressions, exit_code
+from chaosctl.search.compare_document import describe_regressions, exit_code_of_regressions
 from chaosctl.search.variants import list_variants
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -62,7 +62,7 @@ def make_document(old, new, rating):
 )
 def test_new_failure_or_lower_availability_is_worse(old, new, rating, code):
     document = make_document(old, new, rating)
-    assert exit_code(document, describe_regressions(document)) == code
+    assert exit_code_of_regressions(document, describe_regressions(document)) == code
 
 
 def test_command_is_split_without_a_shell():

@@ -65,7 +65,7 @@ def run_file(tmp_path, monkeypatch):
 
 
 EXPERIMENTS_IN_CI = ("etcd/partition", "redis-sentinel/power-cut")
-SYSTEM_EXPERIMENTS = [name for name in library.names() if name.partition("/")[0] in catalogue().systems]
+SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in catalogue().systems]
 
 
 def suite_of(experiment):

@@ -16,7 +16,7 @@ from uuid import UUID
 import pytest
 
 from chaosctl.adapter.http_messages import MAX_RESPONSE_BYTES
-from chaosctl.adapter.http_service import MAX_REDIRECTS
+from chaosctl.adapter.http_session import MAX_REDIRECTS
 from chaosctl.node.messages import ErrorCode
 from chaosctl.systems.system import Indeterminate, Refused
 from tests.systems.fake_http import HANG_UP, RawHandler, create_driver, serve

@@ -15,15 +15,14 @@ linear time whether a type of cycle exists. To find a short example for the repo
 budget. It goes on until it has at least one cycle, so the budget never changes a verdict.
 """
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
 from chaosctl.checkers.isolation.anomalies import SUFFIXES, Anomaly, Level
 from chaosctl.checkers.isolation.graph import IS_RW, RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, Order, View
-from chaosctl.checkers.isolation.inference import is_lost_update
 from chaosctl.checkers.isolation.paths import PathFinder
 from chaosctl.checkers.isolation.txns import TxnNumber
+from chaosctl.checkers.isolation.write_conflicts import is_lost_update
 
 MAX_VISITED_EDGES = 1_000_000
 """Budget for one type of cycle, shared by its components."""
@@ -41,23 +40,36 @@ def cycles_of(graph: Graph, level: Level) -> list[Anomaly]:
     The search first uses only the dependencies, then adds session order, and then real time, as far as the level
     respects these. It reports each type with the weakest order that shows it: G-single, not also G-single-realtime.
     """
-    forbidden = [cycle_type for cycle_type in _cycle_types(level.order) if cycle_type.name in level.forbids]
-    # The last type has the edges of all the others. If they form no cycle, the history is valid after this one pass.
-    widest = forbidden[-1]
-    view = View(graph, range(len(graph.txns)), widest.kinds, level.order, nonadjacent_rw=widest.nonadjacent_rw)
-    suspects = {node for component in view.components() for node in component}  # The transactions on some cycle.
+    suspects = _txns_on_forbidden_cycles(graph, level)
     if not suspects:
         return []
 
-    by_type: dict[str, list[Anomaly]] = {}
-    reported: set[TxnNumber] = set()
-    for order in Order:
+    anomalies: list[Anomaly] = []
+    unreported_names = set(level.forbids)
+    reported_txns: set[TxnNumber] = set()
+    respected_orders = [order for order in Order if order <= level.order]
+    for order in respected_orders:
         for cycle_type in _cycle_types(order):
-            if order > level.order or cycle_type.name in by_type or cycle_type.name not in level.forbids:
+            if cycle_type.name not in unreported_names:
                 continue
-            if cycles := list(_find_cycles(graph, cycle_type, order, suspects, reported)):
-                by_type[cycle_type.name] = cycles
-    return [anomaly for cycles in by_type.values() for anomaly in cycles]
+            view = View(graph, suspects, cycle_type.kinds, order, nonadjacent_rw=cycle_type.nonadjacent_rw)
+            # One anomaly usually causes further, less severe cycles around it. So each component is reported once.
+            components = [component for component in view.components() if reported_txns.isdisjoint(component)]
+            reported_txns.update(*components)
+
+            examples = _example_anomalies(graph, cycle_type, order, components[:MAX_COMPONENTS])
+            if examples:
+                anomalies += examples
+                unreported_names.remove(cycle_type.name)
+    return anomalies
+
+
+def _txns_on_forbidden_cycles(graph: Graph, level: Level) -> set[TxnNumber]:
+    """Find them in one pass over the graph, which is all that a valid history costs."""
+    forbidden = [cycle_type for cycle_type in _cycle_types(level.order) if cycle_type.name in level.forbids]
+    widest = forbidden[-1]  # The last type has the edges of all the others.
+    view = View(graph, range(len(graph.txns)), widest.kinds, level.order, nonadjacent_rw=widest.nonadjacent_rw)
+    return {number for component in view.components() for number in component}
 
 
 @dataclass(frozen=True)
@@ -85,45 +97,35 @@ def _cycle_types(order: Order) -> list[_CycleType]:
     ]
 
 
-def _find_cycles(
-    graph: Graph, cycle_type: _CycleType, order: Order, suspects: set[TxnNumber], reported: set[TxnNumber]
-) -> Iterator[Anomaly]:
-    """Yield one cycle of this type for each component among the `suspects`.
-
-    `reported` has the transactions of the components that earlier calls found. These components are skipped, because
-    one anomaly usually causes further, less severe cycles around it. This call adds its own components to the set.
-    """
-    view = View(graph, suspects, cycle_type.kinds, order, nonadjacent_rw=cycle_type.nonadjacent_rw)
-    components = [nodes for nodes in view.components() if reported.isdisjoint(nodes)]
-    if not components:
-        return
-
-    searched_components = components[:MAX_COMPONENTS]
-    budget = MAX_VISITED_EDGES // len(searched_components)
-    for nodes in searched_components:
-        cycle = _example_cycle(graph, cycle_type, order, nodes, budget)
+def _example_anomalies(
+    graph: Graph, cycle_type: _CycleType, order: Order, components: list[list[TxnNumber]]
+) -> list[Anomaly]:
+    """Return one cycle of this type for each component that has one."""
+    anomalies = []
+    for component in components:
+        cycle = _example_cycle(graph, cycle_type, order, component, budget=MAX_VISITED_EDGES // len(components))
         if cycle is not None:
-            yield Anomaly(
-                _classify(cycle) + SUFFIXES[order],
-                tuple(edge.before for edge in cycle),
+            anomaly = Anomaly(
+                name=_classify(cycle) + SUFFIXES[order],
+                txns=tuple(edge.before for edge in cycle),
                 edges=tuple(cycle),
                 is_lost_update=is_lost_update(graph, cycle),
             )
-    for nodes in components:
-        reported.update(nodes)
+            anomalies.append(anomaly)
+    return anomalies
 
 
 def _example_cycle(
-    graph: Graph, cycle_type: _CycleType, order: Order, nodes: list[TxnNumber], budget: int
+    graph: Graph, cycle_type: _CycleType, order: Order, component: list[TxnNumber], budget: int
 ) -> list[Edge] | None:
     """Return a short cycle of this type within one component."""
     if cycle_type.nonadjacent_rw:
         # First try without a second rw edge, since G-single is the more severe anomaly.
         kinds_without_rw = [kind for kind in cycle_type.kinds if not IS_RW[kind]]
-        cycle = _shortest_cycle(View(graph, nodes, kinds_without_rw, order), cycle_type, budget, must_find=False)
+        cycle = _shortest_cycle(View(graph, component, kinds_without_rw, order), cycle_type, budget, must_find=False)
         if cycle is not None:
             return cycle
-    view = View(graph, nodes, cycle_type.kinds, order, nonadjacent_rw=cycle_type.nonadjacent_rw)
+    view = View(graph, component, cycle_type.kinds, order, nonadjacent_rw=cycle_type.nonadjacent_rw)
     return _shortest_cycle(view, cycle_type, budget, must_find=True)
 
 
@@ -133,20 +135,20 @@ def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_fin
     With `must_find`, the search exceeds its budget until it has found one.
     """
     paths = PathFinder(view)
-    best: list[Edge] | None = None
+    shortest_so_far: list[Edge] | None = None
     for before, after, kind in view.edges(cycle_type.required):
-        if paths.visited_count > budget and (best is not None or not must_find):
+        if paths.visited_count > budget and (shortest_so_far is not None or not must_find):
             break
         # To beat a cycle of 5 edges, the new one may have 4: the required edge and a path of 3.
-        max_length = None if best is None else len(best) - 2
-        hops = paths.shortest(after, before, after_rw=IS_RW[kind], max_length=max_length)
+        max_length = None if shortest_so_far is None else len(shortest_so_far) - 2
+        hops = paths.shortest(after, before, is_closed_by_rw=IS_RW[kind], max_length=max_length)
         if hops is not None:
-            best = [Edge(before, after, kind)]
-            for node, hop_kind in hops:
-                best.append(Edge(best[-1].after, node, hop_kind))
-            if len(best) == MIN_CYCLE_LENGTH:
+            shortest_so_far = [Edge(before, after, kind)]
+            for number, hop_kind in hops:
+                shortest_so_far.append(Edge(shortest_so_far[-1].after, number, hop_kind))
+            if len(shortest_so_far) == MIN_CYCLE_LENGTH:
                 break
-    return best
+    return shortest_so_far
 
 
 def _classify(cycle: list[Edge]) -> str:

@@ -8,8 +8,8 @@ Stronger isolation levels also respect real time, or the order of each *session*
 process. These orders would need O(n²) edges, so the graph does not store them. A view adds O(n) edges with the same
 reachability instead.
 
-A transaction has up to three numbers here. Its `TxnNumber` is the same everywhere. Its *position* is its index among
-the transactions of one view. `View.adjacency` turns each position into one or two *vertices*, for `digraph` to search.
+`digraph` searches vertices that are numbered from 0. So in a view of the transactions 7, 12 and 40, these have the
+*positions* 0, 1 and 2, and `View.adjacency` turns each position into one or two vertices.
 """
 
 from collections.abc import Iterable
@@ -49,6 +49,12 @@ class Order(IntEnum):
     PROCESS = 1
     REALTIME = 2
 
+
+MAX_EDGES_PER_KEY = 3_000_000
+"""Limit on the rw edges from the readers of one version to all writers that may have replaced it.
+
+Their number is readers times writers. Above the limit, the inference links only one of the writers.
+"""
 
 PackedEdge = int
 """An outgoing edge, stored as `target << KIND_BITS | kind` because there may be millions."""
@@ -100,7 +106,7 @@ class Graph:
 
 
 class View:
-    """A subgraph with the given nodes and kinds of edges, plus the edges of `order`.
+    """A subgraph with the given transactions and kinds of edges, plus the edges of `order`.
 
     With `nonadjacent_rw`, no path has two rw edges in a row. Snapshot isolation forbids exactly the cycles of this form
     (A. Cerone and A. Gotsman, "Analysing Snapshot Isolation", 2016). The transaction at position i then becomes two
@@ -111,7 +117,7 @@ class View:
     def __init__(
         self,
         graph: Graph,
-        nodes: Iterable[TxnNumber],
+        txn_numbers: Iterable[TxnNumber],
         kinds: Iterable[EdgeKind],
         order: Order,
         *,
@@ -120,32 +126,32 @@ class View:
         self.graph = graph
         self.order = order
         self.nonadjacent_rw = nonadjacent_rw
-        self.nodes = sorted(nodes)
+        self.txn_numbers = sorted(txn_numbers)
         self.has_kind = [kind in set(kinds) for kind in EdgeKind]
         """Indexed by `EdgeKind`: whether the view has such edges."""
-        self.positions = {node: position for position, node in enumerate(self.nodes)}
-        """The index of each transaction in `nodes`."""
+        self.positions = {number: position for position, number in enumerate(self.txn_numbers)}
+        """The index of each transaction in `txn_numbers`."""
         self._vertices_per_txn = 2 if nonadjacent_rw else 1
 
     def components(self) -> list[list[TxnNumber]]:
         """Return the transactions of each component that has a cycle, smallest component first."""
-        adjacent = self.adjacency()
+        adjacency = self.adjacency()
         components = []
-        for component in strongly_connected(adjacent):
+        for component in strongly_connected(adjacency):
             positions = {vertex // self._vertices_per_txn for vertex in component}
             # Positions past the last transaction belong to the barriers of `_add_realtime_order`.
-            nodes = [self.nodes[position] for position in positions if position < len(self.nodes)]
-            components.append(sorted(nodes))
-        return sorted(components, key=lambda nodes: (len(nodes), nodes))
+            txn_numbers = [self.txn_numbers[position] for position in positions if position < len(self.txn_numbers)]
+            components.append(sorted(txn_numbers))
+        return sorted(components, key=lambda txn_numbers: (len(txn_numbers), txn_numbers))
 
     def adjacency(self) -> Adjacency:
         """Return the successors of each vertex: first those of the transactions, then any barriers for real time."""
-        adjacent = self._split_dependencies() if self.nonadjacent_rw else self._dependencies()
+        adjacency = self._two_vertices_per_txn() if self.nonadjacent_rw else self._one_vertex_per_txn()
         if self.order is Order.PROCESS:
-            self._add_session_order(adjacent)
+            self._add_session_order(adjacency)
         elif self.order is Order.REALTIME:
-            self._add_realtime_order(adjacent)
-        return adjacent
+            self._add_realtime_order(adjacency)
+        return adjacency
 
     def edges(self, kinds: Iterable[EdgeKind]) -> list[Edge]:
         """Return the edges of these kinds, those that point furthest back in time first.
@@ -154,58 +160,60 @@ class View:
         """
         wanted = set(kinds)
         edges = set()
-        for node in self.nodes:
-            for packed in self.graph.outgoing[node]:
+        for number in self.txn_numbers:
+            for packed in self.graph.outgoing[number]:
                 target = packed >> KIND_BITS
                 if packed & KIND_MASK in wanted and target in self.positions:
-                    edges.add(Edge(node, target, EdgeKind(packed & KIND_MASK)))
+                    edges.add(Edge(number, target, EdgeKind(packed & KIND_MASK)))
         txns = self.graph.txns
         return sorted(edges, key=lambda edge: (txns[edge.after].end_row - txns[edge.before].begin_row, edge))
 
-    def edges_from(self, node: TxnNumber) -> list[PackedEdge]:
+    def edges_from(self, number: TxnNumber) -> list[PackedEdge]:
         """Return a transaction's outgoing edges within the view."""
         has_kind = self.has_kind
         positions = self.positions
         return [
-            edge for edge in self.graph.outgoing[node] if has_kind[edge & KIND_MASK] and edge >> KIND_BITS in positions
+            edge
+            for edge in self.graph.outgoing[number]
+            if has_kind[edge & KIND_MASK] and edge >> KIND_BITS in positions
         ]
 
-    def _dependencies(self) -> Adjacency:
+    def _one_vertex_per_txn(self) -> Adjacency:
         """Return the adjacency lists of the stored edges."""
         positions = self.positions
         has_kind = self.has_kind
         outgoing = self.graph.outgoing
         if len(positions) == len(outgoing):  # In a view of all transactions, a position equals its number.
             return [[edge >> KIND_BITS for edge in edges if has_kind[edge & KIND_MASK]] for edges in outgoing]
-        return [[positions[edge >> KIND_BITS] for edge in self.edges_from(node)] for node in self.nodes]
+        return [[positions[edge >> KIND_BITS] for edge in self.edges_from(number)] for number in self.txn_numbers]
 
-    def _split_dependencies(self) -> Adjacency:
-        """Like `_dependencies`, with two vertices per transaction."""
-        adjacent: Adjacency = []
-        for node in self.nodes:
+    def _two_vertices_per_txn(self) -> Adjacency:
+        """Return the adjacency lists of the stored edges, in which no rw edge can follow another."""
+        adjacency: Adjacency = []
+        for number in self.txn_numbers:
             rw_targets = []
             other_targets = []
-            for edge in self.edges_from(node):
+            for edge in self.edges_from(number):
                 target = 2 * self.positions[edge >> KIND_BITS]
                 if IS_RW[edge & KIND_MASK]:
                     rw_targets.append(target + 1)
                 else:
                     other_targets.append(target)
-            adjacent.append(other_targets + rw_targets)  # Vertex 2i.
-            adjacent.append(other_targets)  # Vertex 2i + 1.
-        return adjacent
+            adjacency.append(other_targets + rw_targets)  # Vertex 2i.
+            adjacency.append(other_targets)  # Vertex 2i + 1.
+        return adjacency
 
-    def _add_session_order(self, adjacent: Adjacency) -> None:
+    def _add_session_order(self, adjacency: Adjacency) -> None:
         """Link each transaction to the previous successful one of its process."""
         last_by_process: dict[int, int] = {}
-        for position, node in enumerate(self.nodes):
-            txn = self.graph.txns[node]
+        for position, number in enumerate(self.txn_numbers):
+            txn = self.graph.txns[number]
             if txn.process in last_by_process:
-                self._link(adjacent, last_by_process[txn.process], self._vertices_per_txn * position)
+                self._link_from_txn(adjacency, last_by_process[txn.process], self._vertices_per_txn * position)
             if txn.end_row < END_OF_TIME:
                 last_by_process[txn.process] = position
 
-    def _add_realtime_order(self, adjacent: Adjacency) -> None:
+    def _add_realtime_order(self, adjacency: Adjacency) -> None:
         """Add a path from each transaction to all that began after it had ended, through a chain of *barriers*.
 
         A barrier is an extra vertex that stands for a moment in time.
@@ -218,35 +226,35 @@ class View:
             T2 --+             +--> next barrier
         """
         barrier: int | None = None
-        for _index, is_end, position in self._moments():
+        for _row, is_end, position in self._moments():
             if is_end:
                 # A barrier with successors leads to transactions that began before this end, so we need a new one.
-                if barrier is None or adjacent[barrier]:
-                    barrier = _append_barrier(adjacent, barrier)
-                self._link(adjacent, position, barrier)
+                if barrier is None or adjacency[barrier]:
+                    barrier = _append_barrier(adjacency, barrier)
+                self._link_from_txn(adjacency, position, barrier)
             elif barrier is not None:
-                adjacent[barrier].append(self._vertices_per_txn * position)
+                adjacency[barrier].append(self._vertices_per_txn * position)
 
-    def _link(self, adjacent: Adjacency, position: int, target: int) -> None:
+    def _link_from_txn(self, adjacency: Adjacency, position: int, target_vertex: int) -> None:
         """Add an edge from each vertex of the transaction at `position`."""
         for offset in range(self._vertices_per_txn):
-            adjacent[self._vertices_per_txn * position + offset].append(target)
+            adjacency[self._vertices_per_txn * position + offset].append(target_vertex)
 
     def _moments(self) -> list[tuple[int, bool, int]]:
         """Return (row index, is end, position) for the start and end of each transaction, in order."""
         txns = self.graph.txns
         moments = []
-        for position, node in enumerate(self.nodes):
-            moments.append((txns[node].begin_row, False, position))
-            if txns[node].end_row < END_OF_TIME:
-                moments.append((txns[node].end_row, True, position))
+        for position, number in enumerate(self.txn_numbers):
+            moments.append((txns[number].begin_row, False, position))
+            if txns[number].end_row < END_OF_TIME:
+                moments.append((txns[number].end_row, True, position))
         return sorted(moments)
 
 
-def _append_barrier(adjacent: Adjacency, previous: int | None) -> int:
+def _append_barrier(adjacency: Adjacency, previous: int | None) -> int:
     """Add a barrier to the end of the chain, and return its vertex."""
-    barrier = len(adjacent)
-    adjacent.append([])
+    barrier = len(adjacency)
+    adjacency.append([])
     if previous is not None:
-        adjacent[previous].append(barrier)
+        adjacency[previous].append(barrier)
     return barrier

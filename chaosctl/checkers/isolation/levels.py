@@ -16,11 +16,12 @@ from chaosctl.checkers.evidence import count_text
 from chaosctl.checkers.isolation.anomalies import LEVELS, Anomaly, Level
 from chaosctl.checkers.isolation.cycles import cycles_of
 from chaosctl.checkers.isolation.graph import IS_RW, Edge, EdgeKind
-from chaosctl.checkers.isolation.inference import Inference, explain_edge, link_conflicts
+from chaosctl.checkers.isolation.inference import Inference, explain_edge
 from chaosctl.checkers.isolation.list_append import ListAppend
 from chaosctl.checkers.isolation.rw_register import RwRegister
 from chaosctl.checkers.isolation.saturation import MAX_SATURATED_TXNS
 from chaosctl.checkers.isolation.txns import InvalidHistory, Key, Txn, TxnNumber, data_type_of, micro_ops_text, txns_of
+from chaosctl.checkers.isolation.write_conflicts import link_conflicts
 from chaosctl.checkers.sentences import caller_name
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
@@ -41,7 +42,7 @@ class Isolation:
     """What the checks of all levels do. Each subclass only names its level."""
 
     needs: ClassVar[tuple[str, ...]] = ("f:txn", "complete")
-    level: ClassVar[str]
+    level_name: ClassVar[str]
     """A key of LEVELS."""
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -51,7 +52,7 @@ class Isolation:
             return untested(str(error))
 
     def _judge(self, recording: Recording) -> CheckResult:
-        level = LEVELS[self.level]
+        level = LEVELS[self.level_name]
         txns = txns_of(recording)
         inference = _infer(txns, level, recording.info.initial_value)
         if "G-SI" in level.forbids:  # Snapshot isolation: two writers of one key must not overlap.
@@ -72,11 +73,11 @@ class Isolation:
         if not edge_count:
             why = "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
             return too_few_operations(recording, why)
-        if not inference.is_complete:
+        if inference.has_dropped_edges:
             return untested("Too many transactions overwrote values of the same key. Use more keys.")
 
-        why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level} forbids."
-        if not inference.is_saturated:
+        why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level_name} forbids."
+        if inference.is_too_large_to_saturate:
             why += f" Anomalies that follow from several reads are sought in {MAX_SATURATED_TXNS} transactions at most."
         return passed(why, transactions=committed, dependencies=edge_count)
 
@@ -91,19 +92,19 @@ class ReadUncommitted(Isolation):
     of it. Lists show the order of all writes. Registers show only a part of it, so the check finds less.
     """
 
-    level = "read-uncommitted"
+    level_name = "read-uncommitted"
 
 
 class ReadCommitted(Isolation):
     """No reads of aborted (G1a) or intermediate values (G1b), and no circular information flow (G1c): PL-2."""
 
-    level = "read-committed"
+    level_name = "read-committed"
 
 
 class RepeatableRead(Isolation):
     """Read committed, and no cycle of reads and writes of keys (G-single, G2-item, lost update): PL-2.99."""
 
-    level = "repeatable-read"
+    level_name = "repeatable-read"
 
 
 class SnapshotIsolation(Isolation):
@@ -115,7 +116,7 @@ class SnapshotIsolation(Isolation):
     For up to 5,000 transactions on registers, the check infers more about the order of writes, as `serializable` does.
     """
 
-    level = "snapshot-isolation"
+    level_name = "snapshot-isolation"
 
 
 class Serializable(Isolation):
@@ -124,50 +125,50 @@ class Serializable(Isolation):
     For up to 5,000 transactions on registers, the check also uses this: no write can lie between a write and its read.
     """
 
-    level = "serializable"
+    level_name = "serializable"
 
 
 class StrongSessionReadUncommitted(Isolation):
     """Read uncommitted, and the writes of each session keep their order (G0-process)."""
 
-    level = "strong-session-read-uncommitted"
+    level_name = "strong-session-read-uncommitted"
 
 
 class StrongSessionReadCommitted(Isolation):
     """Read committed, in an order that respects each session (G1c-process)."""
 
-    level = "strong-session-read-committed"
+    level_name = "strong-session-read-committed"
 
 
 class StrongSessionSnapshotIsolation(Isolation):
     """Snapshot isolation, and a session sees its own writes and earlier reads (G-single-process)."""
 
-    level = "strong-session-snapshot-isolation"
+    level_name = "strong-session-snapshot-isolation"
 
 
 class StrongSessionSerializable(Isolation):
     """Serializable, in an order that respects each session (G2-item-process)."""
 
-    level = "strong-session-serializable"
+    level_name = "strong-session-serializable"
 
 
 class StrongSnapshotIsolation(Isolation):
     """Snapshot isolation, and every transaction sees all that ended before it (G-single-realtime)."""
 
-    level = "strong-snapshot-isolation"
+    level_name = "strong-snapshot-isolation"
 
 
 class StrictSerializable(Isolation):
     """Serializable, in an order that respects real time (G2-item-realtime): PL-SS."""
 
-    level = "strict-serializable"
+    level_name = "strict-serializable"
 
 
-def _infer(txns: list[Txn], level: Level, initial: Callable[[Key], object]) -> Inference:
-    """Infer dependencies. `initial` returns a key's value before the history. Raises InvalidHistory."""
+def _infer(txns: list[Txn], level: Level, initial_value_of: Callable[[Key], object]) -> Inference:
+    """Infer dependencies. Raises InvalidHistory."""
     if data_type_of(txns) == "list-append":
-        return ListAppend(txns, initial, level)
-    return RwRegister(txns, initial, level)
+        return ListAppend(txns, initial_value_of, level)
+    return RwRegister(txns, initial_value_of, level)
 
 
 # The report of a violation.

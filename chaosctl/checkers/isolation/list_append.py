@@ -22,9 +22,10 @@ from typing import Any
 
 from chaosctl.checkers.evidence import value_text
 from chaosctl.checkers.isolation.anomalies import Anomaly, Level
-from chaosctl.checkers.isolation.graph import Edge, EdgeKind, Graph
-from chaosctl.checkers.isolation.inference import MAX_EDGES_PER_KEY, Updaters, escape_braces, lost_updates, quote
+from chaosctl.checkers.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph
+from chaosctl.checkers.isolation.inference import escape_braces, quote
 from chaosctl.checkers.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
+from chaosctl.checkers.isolation.write_conflicts import Updaters, lost_updates
 from chaosctl.checkers.values import SELF_HASHING_TYPES, hashable
 
 Element = Hashable
@@ -39,21 +40,21 @@ Read = tuple[TxnNumber, Version]
 class ListAppend:
     """The `Inference` for lists. Raises InvalidHistory if an element is not unique or a read is not a list."""
 
-    def __init__(self, txns: list[Txn], initial: Callable[[Key], Any], level: Level) -> None:
-        self._initial = initial
+    def __init__(self, txns: list[Txn], initial_value_of: Callable[[Key], Any], level: Level) -> None:
+        self._initial_value_of = initial_value_of
         self._forbids_lost_updates = "lost-update" in level.forbids
 
         self.txns = txns
         self.graph = Graph(txns)
         self.anomalies: list[Anomaly] = []
-        self.is_complete = True
-        self.is_saturated = True
+        self.has_dropped_edges = False
+        self.is_too_large_to_saturate = False  # Lists show their order, and need no saturation.
         self.read_count = 0
 
         self._writers: dict[Key, dict[Element, TxnNumber]] = defaultdict(dict)
         """By key and element, the transaction that appended it."""
-        self._version_orders: dict[Key, Version] = {}
-        """By key, the longest list that was read."""
+        self._longest_reads: dict[Key, Version] = {}
+        """By key, the longest list that was read. It gives the order of the appends."""
         self._reads: dict[Key, list[Read]] = defaultdict(list)
         """By key, all reads in order of invocation."""
         self._intermediate: dict[Key, set[Element]] = defaultdict(set)
@@ -71,9 +72,10 @@ class ListAppend:
             self._infer_order(key, reads)
         for key in self._writers:
             self._link_key(key)
+            self._check_dirty_updates(key)
         self.anomalies += lost_updates(self._find_updaters())
 
-    def explain(self, edge: Edge) -> str:
+    def explain_dependency(self, edge: Edge) -> str:
         """Return the first reason for an edge, with {a} and {b} for its transactions."""
         explainers = {EdgeKind.WR: self._explain_wr, EdgeKind.RW: self._explain_rw, EdgeKind.WW: self._explain_ww}
         return next(explainers[edge.kind](self.txns[edge.before], self.txns[edge.after]))
@@ -162,37 +164,39 @@ class ListAppend:
         """Take the longest read as the key's version order, and check that all other reads are prefixes of it."""
         longest_reader, longest = max(reads, key=lambda read: len(read[1]))
         self._check_initial_prefix(key, reads)
-        self._version_orders[key] = longest
+        self._longest_reads[key] = longest
         self.read_count += len(reads)
-        self._check_elements(key, longest_reader, longest)
+        self._trace_elements_to_writers(key, longest_reader, longest)
 
-        for number, elements in reads:
+        for reader, elements in reads:
             if longest[: len(elements)] != elements:
                 self._incompatible_keys.add(key)
-                reading = f"{{T{number}}} read key {quote(key)} as {quote(elements)}"
+                reading = f"{{T{reader}}} read key {quote(key)} as {quote(elements)}"
                 line = f"{reading}, and {{T{longest_reader}}} as {quote(longest)}"
-                self._report("incompatible-order", line, number, longest_reader)
-                self._check_elements(key, number, elements)
+                self._report("incompatible-order", line, reader, longest_reader)
+                self._trace_elements_to_writers(key, reader, elements)
 
     def _check_initial_prefix(self, key: Key, reads: list[Read]) -> None:
         """Check that every read starts with the key's initial elements."""
-        if initial := self._initial_list(key):
-            for number, elements in reads:
-                if elements[: len(initial)] != initial:
-                    line = f"{{T{number}}} read key {quote(key)} as {quote(elements)}, but it began as {quote(initial)}"
-                    self._report("incompatible-order", line, number)
+        initial = self._initial_list(key)
+        if not initial:
+            return
+        for reader, elements in reads:
+            if elements[: len(initial)] != initial:
+                line = f"{{T{reader}}} read key {quote(key)} as {quote(elements)}, but it began as {quote(initial)}"
+                self._report("incompatible-order", line, reader)
 
     def _initial_list(self, key: Key) -> Version:
-        return [hashable(element) for element in self._initial(key) or ()]
+        return [hashable(element) for element in self._initial_value_of(key) or ()]
 
-    def _check_elements(self, key: Key, number: TxnNumber, elements: Version) -> None:
-        """Check a read for duplicate elements, unknown elements, and elements of failed transactions."""
+    def _trace_elements_to_writers(self, key: Key, reader: TxnNumber, elements: Version) -> None:
+        """Report duplicate, unknown and failed elements of a read, and add its writers to `_observed_txns`."""
         writers = self._writers.get(key, {})
-        reading = f"{{T{number}}} read key {quote(key)}"
+        reading = f"{{T{reader}}} read key {quote(key)}"
         if len(set(elements)) < len(elements):
             duplicates = [element for element, count in Counter(elements).items() if count > 1]
             line = f"{reading} as {quote(elements)}, which contains {quote(duplicates[0])} more than once"
-            self._report("duplicate-elements", line, number)
+            self._report("duplicate-elements", line, reader)
 
         initial = self._initial_list(key)
         for element in dict.fromkeys(elements):
@@ -201,33 +205,33 @@ class ListAppend:
                 continue
             if writer is None:
                 line = f"{reading} as {quote(elements)}, but no transaction appended {quote(element)}."
-                self._report("garbage-read", line, number)
+                self._report("garbage-read", line, reader)
                 continue
             self._observed_txns.add(writer)
             if self.txns[writer].outcome == "fail":
                 line = f"{reading} with {quote(element)}, which the failed {{T{writer}}} had appended"
-                self._report("G1a", line, number, writer)
+                self._report("G1a", line, reader, writer)
 
     # From the version order to edges.
 
     def _link_key(self, key: Key) -> None:
         """Add the ww, wr and rw edges of one key."""
-        next_writers = self._next_writers[key] = self._link_appends(key)
+        next_writers = self._link_appends(key)
+        self._next_writers[key] = next_writers
         reads = self._reads.get(key, [])
         # The last entry has every committed writer that no read shows. Each reader of the longest list missed them
-        # all, which can take too many edges. With only some of the edges, the check can still fail but not pass.
+        # all, which can take too many edges.
         if len(next_writers[-1]) * len(reads) > MAX_EDGES_PER_KEY:
-            self.is_complete = False
+            self.has_dropped_edges = True
             next_writers[-1] = next_writers[-1][:1]
 
         for reader, elements in reads:
             if elements:
                 self._link_last_writer(key, elements[-1], reader)
-            is_prefix = key not in self._incompatible_keys or self._version_orders[key][: len(elements)] == elements
+            is_prefix = key not in self._incompatible_keys or self._longest_reads[key][: len(elements)] == elements
             if is_prefix:
                 for writer in next_writers[len(elements)]:
                     self.graph.link(reader, writer, EdgeKind.RW)
-        self._check_dirty_updates(key)
 
     def _link_appends(self, key: Key) -> list[list[TxnNumber]]:
         """Add the ww edges. Return, for each length of the list, the transactions that may have appended next.
@@ -237,7 +241,7 @@ class ListAppend:
         """
         successors = self._unread_writers(key)
         next_writers = [successors]
-        for element in reversed(self._version_orders.get(key, [])):
+        for element in reversed(self._longest_reads.get(key, [])):
             writer = self._committed_writer(key, element)
             if writer is not None:
                 for successor in successors:
@@ -258,7 +262,7 @@ class ListAppend:
 
     def _unread_writers(self, key: Key) -> list[TxnNumber]:
         """Return the committed transactions with an element that the longest read lacks."""
-        observed = set(self._version_orders.get(key, []))
+        observed = set(self._longest_reads.get(key, []))
         unread = dict.fromkeys(number for element, number in self._writers[key].items() if element not in observed)
         return [number for number in unread if self.txns[number].outcome == "ok" or number in self._observed_txns]
 
@@ -270,7 +274,7 @@ class ListAppend:
     def _check_dirty_updates(self, key: Key) -> None:
         """Check that no committed append follows an append of a failed transaction."""
         failed_writer: TxnNumber | None = None
-        for element in self._version_orders.get(key, []):
+        for element in self._longest_reads.get(key, []):
             writer = self._writers[key].get(element)
             if writer is None:
                 continue
@@ -312,19 +316,17 @@ class ListAppend:
                 yield f"{{a}} read key {quote(key)} as {quote(elements)}, without the {missed} that {{b}} appended"
 
     def _explain_ww(self, earlier: Txn, later: Txn) -> Iterator[str]:
-        for key, order in self._version_orders.items():
+        for key, order in self._longest_reads.items():
             for length, element in enumerate(order, start=1):
-                if (
-                    self._writers[key].get(element) == earlier.number
-                    and later.number in self._next_writers[key][length]
-                ):
+                is_from_earlier = self._writers[key].get(element) == earlier.number
+                if is_from_earlier and later.number in self._next_writers[key][length]:
                     following = quote(self._first_append_from(later, key, length))
                     yield f"{{b}} appended {following} to key {quote(key)} after {{a}} had appended {quote(element)}"
 
     def _first_append_from(self, txn: Txn, key: Key, position: int) -> Element:
         """Return the transaction's first element at or after `position`, or its last one if no read shows any."""
         appended: Version = [value for f, part_key, value in txn.micro_ops if f == "append" and part_key == key]
-        for element in self._version_orders.get(key, [])[position:]:
+        for element in self._longest_reads.get(key, [])[position:]:
             if element in appended:
                 return element
         return appended[-1]

@@ -22,8 +22,8 @@ from collections.abc import Callable, Iterator
 
 from chaosctl.checkers.evidence import value_text
 from chaosctl.checkers.isolation.anomalies import Anomaly, Level
-from chaosctl.checkers.isolation.graph import Edge, EdgeKind, Graph, Order
-from chaosctl.checkers.isolation.inference import MAX_EDGES_PER_KEY, Updaters, lost_updates, quote
+from chaosctl.checkers.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph, Order
+from chaosctl.checkers.isolation.inference import quote
 from chaosctl.checkers.isolation.saturation import (
     MAX_SATURATED_TXNS,
     WW_RW_KINDS,
@@ -36,6 +36,7 @@ from chaosctl.checkers.isolation.saturation import (
 )
 from chaosctl.checkers.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
 from chaosctl.checkers.isolation.version_order import ABSENT, Access, Register, VersionSpan
+from chaosctl.checkers.isolation.write_conflicts import Updaters, lost_updates
 from chaosctl.checkers.values import StrictValue, hashable
 
 ORDER_CLAUSES = {
@@ -56,17 +57,16 @@ None cannot stand for it, because None means the initial version. No write has t
 class RwRegister:
     """The `Inference` for registers. Raises InvalidHistory if a written value is not unique."""
 
-    def __init__(self, txns: list[Txn], initial: Callable[[Key], object], level: Level) -> None:
+    def __init__(self, txns: list[Txn], initial_value_of: Callable[[Key], object], level: Level) -> None:
         self.txns = txns
-        self._initial = initial
+        self._initial_value_of = initial_value_of
         self.graph = Graph(txns)
         self.anomalies: list[Anomaly] = []
-        self.is_complete = True
+        self.has_dropped_edges = False
         self.read_count = 0
         self._registers: dict[Key, Register] = defaultdict(Register)
         self._updaters: Updaters = defaultdict(list)
-        self._derived: dict[Edge, Reason] = {}
-        """The edges that saturation added."""
+        self._reasons_of_derived_edges: dict[Edge, Reason] = {}
 
         for txn in txns:
             self._index_txn(txn)
@@ -82,16 +82,22 @@ class RwRegister:
 
         # Saturation assumes that each transaction reads one snapshot. Only levels that forbid this cycle promise that.
         needs_saturation = "G-nonadjacent" in level.forbids
-        self.is_saturated = not needs_saturation or len(txns) <= MAX_SATURATED_TXNS
-        if needs_saturation and self.is_saturated:
+        self.is_too_large_to_saturate = needs_saturation and len(txns) > MAX_SATURATED_TXNS
+        if needs_saturation and not self.is_too_large_to_saturate:
             self._saturate(level)
 
-    def explain(self, edge: Edge) -> str:
+    def explain_dependency(self, edge: Edge) -> str:
         """Return the first reason for an edge, with {a} and {b} for its transactions."""
-        if reason := self._derived.get(edge):
+        if reason := self._reasons_of_derived_edges.get(edge):
             return self._explain_derived(reason)
-        explanations = self._explain_read if edge.kind is EdgeKind.WR else self._explain_overwrite
-        return next(text for key, register in self._registers.items() for text in explanations(edge, key, register))
+        for key, register in self._registers.items():
+            if edge.kind is EdgeKind.WR:
+                explanations = self._explain_read(edge, key, register)
+            else:
+                explanations = self._explain_overwrite(edge, key, register)
+            if explanation := next(explanations, None):
+                return explanation
+        raise AssertionError("every edge comes from some key")
 
     # Indexing, and anomalies that need no graph.
 
@@ -108,7 +114,8 @@ class RwRegister:
                 self._record_write(txn.number, key, value)
                 if key in last_writes:
                     self._registers[key].intermediate.add(last_writes[key])
-                latest_versions[key] = last_writes[key] = value
+                last_writes[key] = value
+                latest_versions[key] = value
             else:
                 version = self._observed_version(key, value)
                 self._record_read(txn.number, key, version, expected=latest_versions.get(key, ABSENT))
@@ -154,7 +161,7 @@ class RwRegister:
     def _observed_version(self, key: Key, raw: object) -> Version:
         """Return the version that a read observed: None for the key's initial value."""
         version: Version = hashable(raw)
-        initial = self._initial(key)
+        initial = self._initial_value_of(key)
         if initial is None:
             return version
         if version == hashable(initial):
@@ -168,36 +175,34 @@ class RwRegister:
 
     def _check_reads(self, key: Key, register: Register) -> None:
         """Check for reads of unknown, future, aborted (G1a) and intermediate (G1b) values."""
-        for value, readers in register.readers.items():
-            if value is None:
+        for version, readers in register.readers.items():
+            if version is None:
                 continue
-            writer = register.writers.get(value)
-            other_readers = [number for number in readers if number != writer]
-            # The report names one reader, if possible not the writer.
-            number = other_readers[0] if other_readers else readers[0]
-            reading = f"{{T{number}}} read key {quote(key)} as {quote(value)}"
+            writer = register.writers.get(version)
+            other_readers = [reader for reader in readers if reader != writer]
+            shown_reader = other_readers[0] if other_readers else readers[0]
+            reading = f"{{T{shown_reader}}} read key {quote(key)} as {quote(version)}"
             if writer is None:
-                self._report("garbage-read", f"{reading}, but no transaction wrote that.", number)
+                self._report("garbage-read", f"{reading}, but no transaction wrote that.", shown_reader)
                 continue
 
-            if writer in readers and self._reads_before_writing(writer, key, value):
-                line = f"{{T{writer}}} read key {quote(key)} as {quote(value)} before it wrote {quote(value)}"
+            if writer in readers and self._reads_before_writing(writer, key, version):
+                line = f"{{T{writer}}} read key {quote(key)} as {quote(version)} before it wrote {quote(version)}"
                 self._report("future-read", line, writer)
             if not other_readers:
                 continue
             if self.txns[writer].outcome == "fail":
                 line = f"{reading}, which the failed {{T{writer}}} had written"
-                self._report("G1a", line, number, writer)
-            elif value in register.intermediate:
+                self._report("G1a", line, shown_reader, writer)
+            elif version in register.intermediate:
                 line = f"{reading}, which {{T{writer}}} wrote and then overwrote"
-                self._report("G1b", line, number, writer)
+                self._report("G1b", line, shown_reader, writer)
 
-    def _reads_before_writing(self, number: TxnNumber, key: Key, value: Version) -> bool:
-        """Return whether a transaction read this value from the key before it wrote the value itself."""
-        accesses = [
-            (f, hashable(part_value)) for f, part_key, part_value in self.txns[number].micro_ops if part_key == key
-        ]
-        return ("r", value) in accesses[: accesses.index(("w", value))]
+    def _reads_before_writing(self, number: TxnNumber, key: Key, version: Version) -> bool:
+        """Return whether a transaction read a version before it wrote that version itself."""
+        ops_on_key = [(f, hashable(value)) for f, op_key, value in self.txns[number].micro_ops if op_key == key]
+        write_position = ops_on_key.index(("w", version))
+        return ("r", version) in ops_on_key[:write_position]
 
     # From the version order to edges.
 
@@ -224,26 +229,27 @@ class RwRegister:
     def _link_key(self, register: Register) -> None:
         """Add the wr, rw and ww edges of one key."""
         link = self.graph.link
-        readers = register.readers
-        committed_writers = {value: number for value, number in register.writers.items() if self._is_committed(number)}
-        for value, numbers in readers.items():
-            writer = committed_writers.get(value)
+        committed_writers = {
+            version: writer for version, writer in register.writers.items() if self._is_committed(writer)
+        }
+        for version, readers in register.readers.items():
+            writer = committed_writers.get(version)
             if writer is not None:
-                for number in numbers:
-                    link(writer, number, EdgeKind.WR)
+                for reader in readers:
+                    link(writer, reader, EdgeKind.WR)
 
         self._link_initial_readers(register, committed_writers)
 
-        for value, predecessors in register.predecessors.items():
-            overwriter = committed_writers.get(value)
+        for version, predecessors in register.predecessors.items():
+            overwriter = committed_writers.get(version)
             if overwriter is None:
                 continue
             for earlier, order in predecessors.items():
                 ww, rw = WW_RW_KINDS[order]
                 if earlier in committed_writers:
                     link(committed_writers[earlier], overwriter, ww)
-                for number in readers.get(earlier, ()):
-                    link(number, overwriter, rw)
+                for reader in register.readers.get(earlier, ()):
+                    link(reader, overwriter, rw)
 
     def _link_initial_readers(self, register: Register, committed: Writers) -> None:
         """Add rw edges from the readers of the initial version to each writer that may have replaced it.
@@ -254,7 +260,7 @@ class RwRegister:
         readers = register.readers.get(None, [])
         candidates = [version for version in committed if committed.keys().isdisjoint(register.read_before(version))]
         if len(candidates) * len(readers) > MAX_EDGES_PER_KEY:
-            self.is_complete = False  # With only some of the edges, the check can still fail but not pass.
+            self.has_dropped_edges = True
             candidates = candidates[:1]
         for version in candidates:
             if version not in register.intermediate:
@@ -274,7 +280,7 @@ class RwRegister:
         is_serial = "G2-item" in level.forbids  # Write skew is what snapshot isolation allows and serializability not.
         for order in Order:
             if order <= level.order:
-                self._derived |= saturate(self.graph, keys, order, is_serial=is_serial)
+                self._reasons_of_derived_edges |= saturate(self.graph, keys, order, is_serial=is_serial)
 
     def _final_writers(self, register: Register) -> Writers:
         """Return the writers of the versions that are committed and not intermediate."""
@@ -295,7 +301,7 @@ class RwRegister:
         for version in register.written_by(edge.after):
             write = f"{{b}} wrote {quote(version)}"
             if edge.kind is EdgeKind.RW and edge.before in register.readers.get(None, ()):
-                yield f"{{a}} read key {quote(key)} as {quote(self._initial(key))}, and {write}"
+                yield f"{{a}} read key {quote(key)} as {quote(self._initial_value_of(key))}, and {write}"
             for earlier, order in register.predecessors.get(version, {}).items():
                 ww, rw = WW_RW_KINDS[order]
                 if edge.kind is rw and edge.before in register.readers.get(earlier, ()):

@@ -44,7 +44,7 @@ from chaosctl.verdict.result import CheckResult, Evidence, violated
 MAX_SHOWN_OPERATIONS = 7
 """Operations that a report lists as evidence."""
 
-MAX_EXPECTED_ANSWERS = 3
+MAX_SHOWN_VALID_ANSWERS = 3
 """Valid answers that a report lists, each with its write."""
 
 MAX_SUSPECT_READS = 6
@@ -87,10 +87,10 @@ class _Diagnosis:
         self.end_row = _return_row(self.last_answered)
 
         # The prefix is the shortest invalid one, so it has a valid order if we cut it one row before its last answer.
-        self.order = linearization_of(prefix_until(self.invalid_prefix, model, self.end_row - 1), model)
+        self.valid_order = linearization_of(prefix_until(self.invalid_prefix, model, self.end_row - 1), model)
         self.involved = shrink(self.invalid_prefix, model, self.last_answered)
         self.blamed = _blame(steps, self.involved, model, self.last_answered)
-        self.valid_answers = valid_answers(self.invalid_prefix, model, self.blamed, self.order)
+        self.valid_answers = valid_answers(self.invalid_prefix, model, self.blamed, self.valid_order)
         self.overwrite = _overwrite_before(self.invalid_prefix, model, self.blamed)
 
     def counterexample(self, key: Hashable, calls: list[Call]) -> Counterexample:
@@ -105,7 +105,7 @@ class _Diagnosis:
             involved=[invocation_rows[step.number] for step in self.involved],
             order=[
                 LinearizationStep(operation=invocation_rows[number], state=_state_text(state))
-                for number, state in self.order
+                for number, state in self.valid_order
             ],
             instead=[_state_text(answer) for answer in self.valid_answers],
             missed=invocation_rows[missed.number] if missed else None,
@@ -116,7 +116,7 @@ class _Diagnosis:
         by_relevance: list[Step | None] = [self.blamed, self.last_answered]
         if self.overwrite:
             by_relevance += [self.overwrite.witness, self._missed_write()]
-        by_relevance += [self._writer_of(answer) for answer in self.valid_answers[:MAX_EXPECTED_ANSWERS]]
+        by_relevance += [self._writer_of(answer) for answer in self.valid_answers[:MAX_SHOWN_VALID_ANSWERS]]
         by_relevance.append(self._writer_of(_observed_value(self.blamed)))
         if not self.overwrite:  # There is no short proof, so show as much of the counterexample as fits.
             by_relevance += reversed(self.involved)
@@ -141,7 +141,7 @@ class _Diagnosis:
 
         # An update such as an append does not name the state that it produces, but the valid order does.
         updates = {step.number: step for step in self.invalid_prefix if step.f not in self.model.reads}
-        for number, state in self.order:
+        for number, state in self.valid_order:
             if state == value and number in updates:
                 return updates[number]
         return None
@@ -150,19 +150,17 @@ class _Diagnosis:
 # Which operation is wrong, and how to prove it.
 
 
-def _blame(steps: list[Step], involved: Iterable[Step], model: Model, last: Step) -> Step:
-    """Return the operation whose removal leaves the longest valid prefix. This is usually `last`.
+def _blame(steps: list[Step], involved: Iterable[Step], model: Model, last_answered: Step) -> Step:
+    """Return the operation whose removal leaves the longest valid prefix. This is usually `last_answered`.
 
-    `last` is the operation whose answer ends the invalid prefix. But the wrong answer can be that of an earlier read.
+    Its answer ends the invalid prefix, but the wrong answer can be that of an earlier read.
     Suppose that `write 1` and `write 2` overlap and return, and then reads return 1, 2, 2, 2. The first read fits the
     order 2, 1, so the prefix ends only with the second. Yet all is valid without the first read, so we blame that one.
-
-    On a tie `max` returns the first suspect, which is `last`.
     """
-    reads = [step for step in involved if step.f in model.reads and step.number != last.number]
+    reads = [step for step in involved if step.f in model.reads and step.number != last_answered.number]
     if not reads:
-        return last
-    suspects = [last, *reads[-MAX_SUSPECT_READS:]]
+        return last_answered
+    suspects = [last_answered, *reads[-MAX_SUSPECT_READS:]]  # On a tie, `max` returns the first.
     return max(suspects, key=lambda suspect: _valid_returns_without(steps, model, suspect))
 
 

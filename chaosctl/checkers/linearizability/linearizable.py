@@ -10,8 +10,6 @@ The problem is NP-complete, so every search has a budget of *configurations*, th
 budget runs out and no other key has a violation, the result is unknown.
 """
 
-from collections.abc import Callable
-from functools import partial
 from typing import ClassVar
 
 from chaosctl.checkers.compared_answers import count_compared, why_nothing_compared
@@ -20,7 +18,7 @@ from chaosctl.checkers.linearizability.diagnosis import explain_violation
 from chaosctl.checkers.linearizability.models import Model
 from chaosctl.checkers.linearizability.search import decide_linearizability
 from chaosctl.checkers.model_choice import infer_model, initial_models
-from chaosctl.checkers.objects import ObjectKey, Objects, objects_of
+from chaosctl.checkers.objects import Objects, objects_of
 from chaosctl.checkers.steps import steps_of
 from chaosctl.history.calls import calls_of
 from chaosctl.history.recording import Recording
@@ -64,42 +62,26 @@ class Linearizable:
         if all(call.outcome != "ok" for call in calls):
             return too_few_answers(recording, "No operation succeeded.")
 
-        objects = objects_of(calls, model)
-        return judge_objects(
-            objects,
-            model,
-            models_by_key=initial_models(objects, model, recording.info),
-            if_nothing_compared=partial(too_few_operations, recording),
-        )
+        return judge_objects(recording, objects_of(calls, model), model)
 
 
 def judge_objects(
-    objects: Objects,
-    model: Model,
-    budgets: tuple[int, ...] = BUDGETS,
-    models_by_key: dict[ObjectKey, Model] | None = None,
-    if_nothing_compared: Callable[..., CheckResult] = untested,
+    recording: Recording, objects: Objects, model: Model, budgets: tuple[int, ...] = BUDGETS
 ) -> CheckResult:
-    """Return the first violation among the objects, or else whether all of them could be decided.
-
-    `model` is the data type of all objects. `models_by_key` has a copy of it for each, with that key's initial value.
-
-    A valid history proves nothing if no answer could have been wrong, for example if clients only wrote. The result
-    then comes from `if_nothing_compared`, which gets the reason and the number of operations.
-    """
-    models = models_by_key or dict.fromkeys(objects, model)
+    """Return the first violation among the objects of a recording, or else whether all of them could be decided."""
+    models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
     operation_count = sum(map(len, steps.values()))
-    answer_count = count_compared(objects, steps, models, by_session=False)
+    answer_count = count_compared(objects, steps, models_by_key, by_session=False)
 
     undecided = dict(steps)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS
     for budget in budgets:
         for key in list(undecided):
-            result = decide_linearizability(steps[key], models[key], min(budget, remaining_budget))
+            result = decide_linearizability(steps[key], models_by_key[key], min(budget, remaining_budget))
             remaining_budget = max(0, remaining_budget - result.configurations)
             if result.is_linearizable is False:  # None means that the budget ran out.
-                return explain_violation(key, objects[key], steps[key], models[key], result)
+                return explain_violation(key, objects[key], steps[key], models_by_key[key], result)
             if result.is_linearizable:
                 del undecided[key]
 
@@ -109,7 +91,7 @@ def judge_objects(
             f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {keys}. "
             "Use fewer clients or more keys."
         )
-    if not answer_count:
-        return if_nothing_compared(why_nothing_compared(model), operations=operation_count)
+    if not answer_count:  # No answer could have been wrong, for example because clients only wrote.
+        return too_few_operations(recording, why_nothing_compared(model), operations=operation_count)
     why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."
     return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))

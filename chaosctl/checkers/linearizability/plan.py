@@ -40,7 +40,7 @@ Bits = int
 StateNumber = int
 """A state of the model, as numbered by `Transitions`."""
 
-Kind = int
+Opcode = int
 """The number of an operation's name and value, such as `write 1`. Equal operations share it."""
 
 
@@ -76,10 +76,10 @@ class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
     return_row: int
     """END_OF_TIME if the operation is indeterminate."""
     bit: Bits
-    kind: Kind
-    state: StateNumber
+    opcode: Opcode
+    implied_state: StateNumber
     """The state that a read requires or a blind update produces, otherwise NO_STATE."""
-    index: int
+    step_index: int
     """Its index in `SearchPlan.steps`."""
 
 
@@ -88,9 +88,9 @@ class ReturnPoint(msgspec.Struct, gc=False):
 
     bit: Bits
     return_row: int
-    needed: Bits
+    newly_needed: Bits
     """The successful operations that were invoked since the previous return. They must take effect."""
-    optional: Bits
+    newly_optional: Bits
     """The indeterminate operations that were invoked since the previous return. They may take effect."""
     blind: Bits
     """The pending updates whose effect does not depend on the state, such as writes."""
@@ -148,20 +148,20 @@ class SearchPlan:
 
 
 class Transitions:
-    """A model's transition table, filled on demand. It gives each state and each kind of operation a number."""
+    """A model's transition table, filled on demand. It gives each state and each distinct operation a number."""
 
     def __init__(self, model: Model) -> None:
         self.model = model
         self.states: list[Hashable] = []
-        self.table: list[dict[Kind, StateNumber]] = []
-        """`table[state][kind]` caches `move(state, kind)`."""
+        self.table: list[dict[Opcode, StateNumber]] = []
+        """`table[state][opcode]` caches `move(state, opcode)`."""
         self.implied_states: list[StateNumber] = []
-        """By kind, the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        """By opcode, the state that a read requires or a blind update produces, otherwise NO_STATE."""
         self.size_bytes = 0
         """Approximate memory of all states so far."""
         self._state_numbers: dict[Hashable, int] = {}
         self._operations: list[tuple[str, Hashable]] = []
-        self._kinds: dict[tuple[str, Hashable], int] = {}
+        self._opcodes: dict[tuple[str, Hashable], Opcode] = {}
 
     def state_number(self, state: Hashable) -> StateNumber:
         """Return the number of a state."""
@@ -173,23 +173,23 @@ class Transitions:
             self.size_bytes += STATE_BYTES + sys.getsizeof(state)
         return number
 
-    def kind_of(self, f: str, value: Hashable) -> Kind:
+    def opcode_of(self, f: str, value: Hashable) -> Opcode:
         """Return the number of an operation."""
-        kind = self._kinds.get((f, value))
-        if kind is None:
-            kind = self._kinds[f, value] = len(self._operations)
+        opcode = self._opcodes.get((f, value))
+        if opcode is None:
+            opcode = self._opcodes[f, value] = len(self._operations)
             self._operations.append((f, value))
             self.implied_states.append(self._implied_state(f, value))
-        return kind
+        return opcode
 
-    def move(self, state: StateNumber, kind: Kind) -> StateNumber:
-        """Return the state after an operation of this kind, or NO_STATE."""
+    def move(self, state: StateNumber, opcode: Opcode) -> StateNumber:
+        """Return the state after an operation, or NO_STATE."""
         moves = self.table[state]
-        next_state = moves.get(kind)
+        next_state = moves.get(opcode)
         if next_state is None:
-            f, value = self._operations[kind]
+            f, value = self._operations[opcode]
             result = self.model.apply(self.states[state], f, value)
-            next_state = moves[kind] = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
+            next_state = moves[opcode] = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
         return next_state
 
     def _implied_state(self, f: str, value: Hashable) -> StateNumber:
@@ -224,8 +224,8 @@ class _PendingOperations:
         self._updates: dict[int, Pending] = {}
         self._free_bits: list[Bits] = []
         # These three become the fields of the next `ReturnPoint`.
-        self._needed: Bits = 0
-        self._optional: Bits = 0
+        self._newly_needed: Bits = 0
+        self._newly_optional: Bits = 0
         self._blind: Bits = 0
         # Return points share these snapshots while nothing changes, to save memory. None means outdated.
         self._update_snapshot: tuple[Pending, ...] | None = None
@@ -239,14 +239,14 @@ class _PendingOperations:
         bit = self._free_bits.pop() if self._free_bits else 1 << pending_count
         if step.return_row is None:
             return_row = END_OF_TIME
-            self._optional |= bit
+            self._newly_optional |= bit
         else:
             return_row = step.return_row
-            self._needed |= bit
+            self._newly_needed |= bit
 
         transitions = self._transitions
-        kind = transitions.kind_of(step.f, step.value)
-        operation = Pending(return_row, bit, kind, transitions.implied_states[kind], index)
+        opcode = transitions.opcode_of(step.f, step.value)
+        operation = Pending(return_row, bit, opcode, transitions.implied_states[opcode], index)
         if step.f in transitions.model.reads:
             self._reads[index] = operation
             self._read_snapshot = None
@@ -269,7 +269,8 @@ class _PendingOperations:
             self._update_snapshot = None
             self._blind &= ~point.bit
         self._free_bits.append(point.bit)
-        self._needed = self._optional = 0
+        self._newly_needed = 0
+        self._newly_optional = 0
         return point
 
     def _return_point(self, operation: Pending) -> ReturnPoint:
@@ -279,12 +280,13 @@ class _PendingOperations:
             self._read_snapshot = tuple(self._reads.values())
             self._reads_by_state = {}
             for read in self._read_snapshot:
-                self._reads_by_state[read.state] = self._reads_by_state.get(read.state, 0) | read.bit
+                state = read.implied_state
+                self._reads_by_state[state] = self._reads_by_state.get(state, 0) | read.bit
         return ReturnPoint(  # Without keywords, for speed: this runs once per operation.
             operation.bit,
             operation.return_row,
-            self._needed,
-            self._optional,
+            self._newly_needed,
+            self._newly_optional,
             self._blind,
             self._update_snapshot,
             self._read_snapshot,
@@ -294,11 +296,11 @@ class _PendingOperations:
 
 def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
     """Compute `Candidates.earlier_equals` for updates that are sorted latest return first."""
-    if len({update.kind for update in updates}) == len(updates):
+    if len({update.opcode for update in updates}) == len(updates):
         return {}
     earlier: dict[Bits, Bits] = {}
-    by_kind: dict[int, Bits] = {}
+    bits_by_opcode: dict[Opcode, Bits] = {}
     for update in reversed(updates):
-        earlier[update.bit] = by_kind.get(update.kind, 0)
-        by_kind[update.kind] = earlier[update.bit] | update.bit
+        earlier[update.bit] = bits_by_opcode.get(update.opcode, 0)
+        bits_by_opcode[update.opcode] = earlier[update.bit] | update.bit
     return earlier

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
-from chaosctl.checkers.linearizability.plan import NO_STATE, Bits, Pending, ReturnPoint, SearchPlan
+from chaosctl.checkers.linearizability.plan import NO_STATE, Bits, Pending, ReturnPoint, SearchPlan, StateNumber
 from chaosctl.checkers.linearizability.search import Trail
 from chaosctl.history.records import END_OF_TIME
 
@@ -45,6 +45,11 @@ def _choices_in(trail: Trail) -> list[_Choice]:
     return choices[::-1]
 
 
+class _AppliedStep(NamedTuple):
+    step_index: int
+    state_after: StateNumber
+
+
 class _Replay:
     """Replays a trail, and inserts the reads and overwritten updates that the search left implicit."""
 
@@ -52,11 +57,9 @@ class _Replay:
         self.plan = plan
         self.transitions = plan.transitions
         self.state = plan.transitions.state_number(plan.transitions.model.initial)
-        self.order: list[tuple[int, int]] = []
-        """Each step's index in `SearchPlan.steps`, and the state after it."""
-        self.applied: set[int] = set()
-        """The steps in `order`."""
-        self.hidden: dict[Pending, int] = {}
+        self.order: list[_AppliedStep] = []
+        self.applied_indexes: set[int] = set()
+        self.hider_positions: dict[Pending, int] = {}
         """For each overwritten update: the position in `order` of the update that hid it."""
 
     def run(self, choices: list[_Choice]) -> Linearization:
@@ -76,42 +79,43 @@ class _Replay:
         states = self.transitions.states
         return [(steps[index].number, states[state]) for index, state in self._order_with_hidden_updates()]
 
-    def _order_with_hidden_updates(self) -> Iterator[tuple[int, int]]:
+    def _order_with_hidden_updates(self) -> Iterator[_AppliedStep]:
         """Yield `order`, with each overwritten update right before the one that hid it."""
         hidden_by: defaultdict[int, list[Pending]] = defaultdict(list)
-        for update, index in self.hidden.items():
-            hidden_by[index].append(update)
-        for index, (step, state) in enumerate(self.order):
-            yield from ((update.index, update.state) for update in hidden_by[index])
-            yield step, state
+        for update, hider_position in self.hider_positions.items():
+            hidden_by[hider_position].append(update)
+        for position, applied_step in enumerate(self.order):
+            for update in hidden_by[position]:
+                yield _AppliedStep(update.step_index, update.implied_state)
+            yield applied_step
 
     def _apply_reads(self, point: ReturnPoint) -> None:
         """Apply the pending reads that fit the current state."""
         for read in point.reads:
-            if read.index not in self.applied and read.state == self.state:
-                self._record(read.index)
+            if read.step_index not in self.applied_indexes and read.implied_state == self.state:
+                self._record(read.step_index)
 
     def _apply_update(self, point: ReturnPoint, bit: Bits) -> None:
         """Apply an update. If it is blind, it hides the other pending blind updates."""
         update = next(update for update in point.updates if update.bit == bit)
-        self.hidden.pop(update, None)  # An earlier update may have hidden it, but the search chose to apply it here.
-        self.state = self.transitions.move(self.state, update.kind)
-        self._record(update.index)
+        # An earlier update may have hidden it, but the search chose to apply it here.
+        self.hider_positions.pop(update, None)
+        self.state = self.transitions.move(self.state, update.opcode)
+        self._record(update.step_index)
 
         if _is_blind(update):
             for other in point.updates:
-                is_answered = (
-                    other.return_row != END_OF_TIME
-                )  # An update without an answer need not take effect at all.
-                if _is_blind(other) and is_answered and other.index not in self.applied:
-                    self.hidden[other] = len(self.order) - 1
+                # An update without an answer need not take effect at all.
+                is_answered = other.return_row != END_OF_TIME
+                if _is_blind(other) and is_answered and other.step_index not in self.applied_indexes:
+                    self.hider_positions[other] = len(self.order) - 1
         self._apply_reads(point)
 
-    def _record(self, index: int) -> None:
-        self.applied.add(index)
-        self.order.append((index, self.state))
+    def _record(self, step_index: int) -> None:
+        self.applied_indexes.add(step_index)
+        self.order.append(_AppliedStep(step_index, self.state))
 
 
 def _is_blind(update: Pending) -> bool:
     """Return whether an update sets the state whatever it was before. Only then does the plan know its result."""
-    return update.state != NO_STATE
+    return update.implied_state != NO_STATE

@@ -106,7 +106,7 @@ def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
     furthest = 0
     seen: _Visits = {}
     initial = transitions.state_number(transitions.model.initial)
-    stack: list[_Configuration] = [(0, initial, points[0].needed, points[0].optional, None)]
+    stack: list[_Configuration] = [(0, initial, points[0].newly_needed, points[0].newly_optional, None)]
     while stack:
         configuration = _advance(stack, plan, stack.pop())
         position, state, needed, optional, trail = configuration
@@ -151,8 +151,8 @@ def _advance(stack: list[_Configuration], plan: SearchPlan, configuration: _Conf
         if position == len(points) and not plan.grow():
             break
         point = points[position]
-        needed |= point.needed
-        optional |= point.optional
+        needed |= point.newly_needed
+        optional |= point.newly_optional
     return position, state, needed, optional, trail
 
 
@@ -186,11 +186,11 @@ def _push_successors(stack: list[_Configuration], plan: SearchPlan, configuratio
         if earlier_equals and available & earlier_equals[bit]:  # Symmetry.
             continue
 
-        is_blind = update.state != NO_STATE
+        is_blind = update.implied_state != NO_STATE
         is_needed = needed & bit
-        next_state = update.state if is_blind else cached_moves.get(update.kind)
+        next_state = update.implied_state if is_blind else cached_moves.get(update.opcode)
         if next_state is None:
-            next_state = transitions.move(state, update.kind)
+            next_state = transitions.move(state, update.opcode)
         if next_state == NO_STATE or (next_state == state and not is_needed):
             continue  # The update is impossible here, or it is optional and would change nothing.
 
@@ -210,7 +210,7 @@ def _is_observed(transitions: Transitions, point: ReturnPoint, state: int, neede
         return True
     conditional = (needed | optional) & ~point.blind
     for update in point.updates:
-        if conditional & update.bit and transitions.move(state, update.kind) != NO_STATE:
+        if conditional & update.bit and transitions.move(state, update.opcode) != NO_STATE:
             return True
     return False
 
@@ -272,7 +272,9 @@ class _Lookahead:
     def _find_upcoming(self, point: ReturnPoint) -> _Upcoming:
         steps = self._plan.steps
         return _Upcoming(
-            pending_resets=sum(update.bit for update in point.updates if steps[update.index].f in self._model.resets),
+            pending_resets=sum(
+                update.bit for update in point.updates if steps[update.step_index].f in self._model.resets
+            ),
             next_read=bisect_left(self._reads, (point.return_row, 0)),
             next_reset_row=self._reset_rows[bisect_right(self._reset_rows, point.return_row)],
         )

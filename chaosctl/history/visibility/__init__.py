@@ -5,7 +5,7 @@ anything that may have replaced it. "Before" is the order of the history's rows,
 each other. A missed write may only be late. So at the end of a run, after the faults, clients read the data once more.
 A write is *lost* if such a *final read* misses it. `losses` has the exact rules.
 
-Metrics call `visibility_of`. Each data type has one function in `DATA_TYPES` that says what its reads miss.
+Metrics call `visibility_of`. Each data type has one function that says what its reads miss.
 """
 
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from chaosctl.history.visibility import counters, queues, registers, sets
 from chaosctl.history.visibility.accesses import Visibility
 from chaosctl.history.visibility.losses import unread_nodes
 
-DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
+COMPARE_BY_WORKLOAD: dict[str, Callable[[Recording], Visibility]] = {
     "key-value": registers.compare_key_value,
     "txn-rw-register": registers.compare_register_transactions,
     "g-set": sets.compare_growing_set,
@@ -25,9 +25,9 @@ DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
     "account": sets.compare_account,
     "shop": sets.compare_shop,
     "tasks": sets.compare_tasks,
-    "g-counter": counters.compare_counter,
-    "pn-counter": counters.compare_counter,
-    "counter": counters.compare_counters,
+    "g-counter": counters.compare_single_counter,
+    "pn-counter": counters.compare_single_counter,
+    "counter": counters.compare_keyed_counters,
     "queue": queues.compare_queue,
     "kafka": queues.compare_logs,
 }
@@ -36,10 +36,10 @@ DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
 
 @cached_per_recording
 def visibility_of(recording: Recording) -> Visibility:
-    """Return what reads missed and what is lost. It is empty for a workload that is not in `DATA_TYPES`."""
-    if recording.info.workload not in DATA_TYPES:
+    """Return what reads missed and what is lost. It is empty for a workload that is not in `COMPARE_BY_WORKLOAD`."""
+    if recording.info.workload not in COMPARE_BY_WORKLOAD:
         return Visibility(writes=[], reads=[], lost=set())
-    compare = DATA_TYPES[recording.info.workload]
+    compare = COMPARE_BY_WORKLOAD[recording.info.workload]
     visibility = compare(recording)
     # If the run was cut short or a node gave no final read, further writes may be lost without our knowing.
     if not recording.complete or unread_nodes(recording):

@@ -1,11 +1,8 @@
 """Writes and reads in a form that all data types share. Their order is that of the rows in the history.
 
-Each data type turns its operations into `Write`s and `Read`s, and then fills in which writes each read *missed*: those
-that were acknowledged before the read began, and that its answer does not reflect. A write is *acknowledged* when
-its client gets a successful answer. The result is a `Visibility`, which also says which writes are lost for good.
-
-The functions below do the steps that data types share: they extract writes, select those that were acknowledged by
-some row, and make JSON values hashable.
+Take a set whose client adds 1, gets a successful answer (the write is *acknowledged*), and then reads []. That gives a
+`Write` of 1, and a `Read` with this write in `missed`. A `Visibility` has all writes and reads of a run, and says which
+writes are lost for good. The functions below are the steps that several data types need to build one.
 """
 
 from bisect import bisect_left
@@ -30,7 +27,7 @@ class Write:
     call: Call
     key: str
     value: Any
-    """The `hash_key` of what was written. For a counter, the amount."""
+    """What was written, made `hashable`. For a counter, the amount."""
 
     @property
     def invocation_index(self) -> int:
@@ -83,15 +80,18 @@ class Visibility:
     """False if more writes may be lost than `lost` has."""
 
 
-def micro_operations(recording: Recording, to_values: Callable[[Any], list[Any]]) -> tuple[list[Write], list[Read]]:
+# From operations to writes and reads.
+
+
+def split_transactions(recording: Recording, to_values: Callable[[Any], list[Any]]) -> tuple[list[Write], list[Read]]:
     """Split transactions into writes and reads. `to_values` turns the result of a read into a list."""
     writes = []
     reads = []
     for call in calls_of(recording, "txn"):
-        steps = call.result or call.invoked.value  # Only a successful transaction has a result.
-        for f, key, value in steps:
+        micro_ops = call.result or call.invoked.value  # Only a successful transaction has a result.
+        for f, key, value in micro_ops:
             if f != "r":
-                writes.append(Write(call, str(key), hash_key(value)))
+                writes.append(Write(call, str(key), hashable(value)))
             elif call.outcome == "ok":
                 reads.append(Read(call, str(key), to_values(value)))
     return writes, reads
@@ -104,8 +104,11 @@ def keyed_writes(recording: Recording, f: str) -> list[Write]:
         if call.outcome != "fail":
             key = call.invoked.value[0]
             value = call.invoked.value[1]
-            writes.append(Write(call, str(key), hash_key(value)))
+            writes.append(Write(call, str(key), hashable(value)))
     return writes
+
+
+# Selecting writes by when they were acknowledged.
 
 
 def acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write]]:
@@ -134,19 +137,22 @@ def acknowledged_between(writes: list[Write], start_index: int, end_index: int) 
     return writes[start:stop]
 
 
+# The form of values.
+
+
 def as_list(value: object) -> list[Any]:
     """Return the elements of an answer. Anything but a list, such as null, has none."""
     return value if isinstance(value, list) else []
 
 
-def hash_key(value: Any) -> Hashable:
-    """Return a hash key for a JSON value. Unlike in Python, 1, 1.0 and true differ."""
+def hashable(value: Any) -> Hashable:
+    """Return a JSON value in a form that sets can hold. Unlike in Python, 1, 1.0 and true differ."""
     return value if type(value) in (int, str) else json_key(value)
 
 
-def hash_keys(values: list[Any]) -> set[Hashable]:
-    """Return the `hash_key` of each value."""
+def hashable_set(values: list[Any]) -> set[Hashable]:
+    """Return the set of these values, each made `hashable`."""
     types = set(map(type, values))
     if types <= {int, str}:  # The usual case needs no Python call per element, and reads of sets are long.
         return set(values)
-    return {hash_key(value) for value in values}
+    return {hashable(value) for value in values}

@@ -25,7 +25,7 @@ from chaosctl.history.visibility.accesses import (
 )
 
 
-def compare_counter(recording: Recording) -> Visibility:
+def compare_single_counter(recording: Recording) -> Visibility:
     """Compare the reads of a single counter with its `add` operations."""
     adds = [call for call in calls_of(recording, "add") if call.outcome != "fail"]
     writes = [Write(call, ONLY_KEY, call.invoked.value) for call in adds]
@@ -33,7 +33,7 @@ def compare_counter(recording: Recording) -> Visibility:
     return _compare_sums(recording, writes, reads)
 
 
-def compare_counters(recording: Recording) -> Visibility:
+def compare_keyed_counters(recording: Recording) -> Visibility:
     """Compare the reads of one counter per key, which return [key, sum], with its `increment` operations."""
     reads = []
     for call in successful_calls(recording, "read"):
@@ -50,14 +50,14 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
     """
     writes = [write for write in writes if isinstance(write.value, int)]
     reads = [read for read in reads if isinstance(read.values[0], int)]
-    counters = {}
+    increments_by_key = {}
     for key, acknowledged_writes in acknowledged_by_key(writes).items():
         all_writes = [write for write in writes if write.key == key]
-        counters[key] = _Increments(all_writes, acknowledged_writes)
+        increments_by_key[key] = _Increments(all_writes, acknowledged_writes)
 
     is_exact = True
     for read in reads:
-        increments = counters.get(read.key)
+        increments = increments_by_key.get(read.key)
         if increments is None:
             continue
         initial = recording.info.initial_value(read.key) or 0
@@ -65,10 +65,9 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
         if not gap:
             continue
 
-        read.missed = increments.missed_writes(read.call, gap)
+        read.missed = increments.guess_missed(read.call, gap)
         if read.missed:
-            # `missed` is only a guess. The sum may lack any increment instead, even the very first.
-            read.oldest_hidden = increments.acknowledged[0]
+            read.oldest_hidden = increments.acknowledged[0]  # The sum may lack any increment, even the very first.
         if read.call.invoked.final:
             is_exact = False
 
@@ -85,8 +84,8 @@ class _Increments:
         self._acknowledged_totals = _RunningTotals(acknowledged)
         self._invoked_totals = _RunningTotals(invoked)
 
-    def gap(self, read: Call, value: int) -> int:
-        """Return what must be added to a read's value to reach the nearest sum that misses nothing."""
+    def gap(self, read: Call, total: int) -> int:
+        """Return what must be added to a read's total to reach the nearest sum that misses nothing."""
         # Increments acknowledged before the read must count. All that began before it ended may count.
         required_count = count_acknowledged_before(self.acknowledged, read)
         possible_count = bisect_left(self._invoked, read.last.index, key=lambda write: write.invocation_index)
@@ -94,10 +93,10 @@ class _Increments:
         # For the highest it is the other way round.
         lowest = self._acknowledged_totals.positive[required_count] + self._invoked_totals.negative[possible_count]
         highest = self._acknowledged_totals.negative[required_count] + self._invoked_totals.positive[possible_count]
-        nearest_valid = min(max(value, lowest), highest)
-        return nearest_valid - value
+        nearest_valid = min(max(total, lowest), highest)
+        return nearest_valid - total
 
-    def missed_writes(self, read: Call, gap: int) -> list[Write]:
+    def guess_missed(self, read: Call, gap: int) -> list[Write]:
         """Return acknowledged increments that add up to at least the gap.
 
         A sum does not say which increments it lacks, so we must guess. During the run we take the newest, which most

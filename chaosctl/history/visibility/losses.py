@@ -18,7 +18,7 @@ from chaosctl.history.events import json_key
 from chaosctl.history.phases import end_of_run_ns, fault_periods
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import BEFORE_FIRST_ROW, END_OF_TIME
-from chaosctl.history.visibility.accesses import Read, Write, hash_keys
+from chaosctl.history.visibility.accesses import Read, Write, hashable_set
 
 
 def missed_by_final_reads(reads: list[Read]) -> set[Write]:
@@ -28,7 +28,7 @@ def missed_by_final_reads(reads: list[Read]) -> set[Write]:
         if not read.call.invoked.final:
             continue
         node = read.call.invoked.node
-        returned_values = hash_keys(read.values)
+        returned_values = hashable_set(read.values)
         still_missing = {write for write in missed[node, read.key] if write.value not in returned_values}
         missed[node, read.key] = still_missing.union(read.missed)
     return set().union(*missed.values())
@@ -40,7 +40,7 @@ def vanished_writes(reads: list[Read]) -> dict[Write, list[Read]]:
     Each comes with the reads that missed it after it was last seen. A write that no read ever returned counts too.
     """
     # For each key and value, the index of the last read that returned it.
-    last_seen = {(read.key, value): read.invocation_index for read in reads for value in hash_keys(read.values)}
+    last_seen = {(read.key, value): read.invocation_index for read in reads for value in hashable_set(read.values)}
     vanished: defaultdict[Write, list[Read]] = defaultdict(list)
     for read in reads:
         for write in read.missed:

@@ -8,6 +8,7 @@ or a poll returns only some of the messages, so an absent one is not always miss
 """
 
 from bisect import bisect_left
+from collections.abc import Hashable
 
 from chaosctl.history.calls import calls_of, successful_calls
 from chaosctl.history.recording import Recording
@@ -20,8 +21,8 @@ from chaosctl.history.visibility.accesses import (
     acknowledged_before,
     acknowledged_between,
     acknowledged_by_key,
-    hash_key,
-    hash_keys,
+    hashable,
+    hashable_set,
     keyed_writes,
 )
 from chaosctl.history.visibility.losses import missed_by_final_reads
@@ -36,38 +37,53 @@ def compare_queue(recording: Recording) -> Visibility:
     A dequeue without an answer may have taken a message, and we do not know which. So two of them explain up to two
     absent messages. If three are absent, all three count, because we cannot tell which of them were taken.
     """
-    writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
-    dequeues = successful_calls(recording, "dequeue")
-    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in dequeues]
-
-    # The index in the history of each message's first dequeue, and those of the dequeues without an answer.
-    dequeued_at = {hash_key(value): read.invocation_index for read in reversed(reads) for value in read.values}
-    unanswered_at = [call.invoked.index for call in calls_of(recording, "dequeue") if call.outcome == "info"]
-
-    def still_queued(candidates: list[Write], index: int) -> list[Write]:
-        """Return the messages that no dequeue had begun to take by the row `index`."""
-        return [write for write in candidates if dequeued_at.get(write.value, END_OF_TIME) > index]
+    writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
+    answers = successful_calls(recording, "dequeue")
+    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answers]
+    dequeues = _Dequeues(recording, reads)
 
     acknowledged_writes = acknowledged_by_key(writes)[ONLY_KEY]
-    index = BEFORE_FIRST_ROW
-    waiting: list[Write] = []  # The messages in the queue at `index`.
+    previous_index = BEFORE_FIRST_ROW
+    waiting: list[Write] = []  # The messages in the queue when the latest empty read began.
     empty_reads = [read for read in reads if not read.values]
     for read in empty_reads:
-        waiting += acknowledged_between(acknowledged_writes, index, read.invocation_index)
-        index = read.invocation_index
-        waiting = still_queued(waiting, index)
+        new_writes = acknowledged_between(acknowledged_writes, previous_index, read.invocation_index)
+        waiting = dequeues.not_taken_by(read.invocation_index, waiting + new_writes)
+        previous_index = read.invocation_index
 
-        waiting_throughout = still_queued(waiting, read.call.last.index)
-        unanswered_so_far = bisect_left(unanswered_at, read.call.last.index)
-        if len(waiting_throughout) > unanswered_so_far:
+        waiting_throughout = dequeues.not_taken_by(read.call.last.index, waiting)
+        if len(waiting_throughout) > dequeues.unanswered_before(read.call.last.index):
             read.missed = waiting_throughout
 
-    never_dequeued = {write for write in writes if write.value not in dequeued_at}
-    lost = never_dequeued.intersection(waiting)
-    if len(lost) <= len(unanswered_at):  # Each unanswered dequeue may have taken one.
-        lost = set()
+    never_dequeued = {write for write in writes if not dequeues.has_returned(write)}
+    absent = never_dequeued.intersection(waiting)
+    lost = absent if len(absent) > dequeues.unanswered_count else set()
     # Any other message that never came out may be lost too, or may still be in the queue.
     return Visibility(writes, reads, lost, is_exact=lost == never_dequeued)
+
+
+class _Dequeues:
+    """When each message left a queue. All indexes are those of rows in the history."""
+
+    def __init__(self, recording: Recording, reads: list[Read]) -> None:
+        self._first_index_by_message: dict[Hashable, int] = {}
+        for read in reads:
+            for message in read.values:
+                self._first_index_by_message.setdefault(hashable(message), read.invocation_index)
+        unanswered = [call for call in calls_of(recording, "dequeue") if call.outcome == "info"]
+        self._unanswered_indexes = [call.invoked.index for call in unanswered]
+        self.unanswered_count = len(unanswered)
+
+    def has_returned(self, write: Write) -> bool:
+        return write.value in self._first_index_by_message
+
+    def not_taken_by(self, index: int, writes: list[Write]) -> list[Write]:
+        """Return the messages that no dequeue had begun to take by this row."""
+        return [write for write in writes if self._first_index_by_message.get(write.value, END_OF_TIME) > index]
+
+    def unanswered_before(self, index: int) -> int:
+        """Count the dequeues that began before this row and got no answer."""
+        return bisect_left(self._unanswered_indexes, index)
 
 
 def compare_logs(recording: Recording) -> Visibility:
@@ -86,7 +102,7 @@ def compare_logs(recording: Recording) -> Visibility:
             log = call.result.get(key, [])
             last_offset = max((offset for offset, _ in log), default=END_OF_TIME)
             read = Read(call, key, [message for _, message in log])
-            returned_values = hash_keys(read.values)
+            returned_values = hashable_set(read.values)
             for write in acknowledged_before(writes_by_key[key], call):
                 if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
                     read.missed.append(write)

@@ -26,10 +26,10 @@ from chaosctl.history.visibility.accesses import (
     acknowledged_by_key,
     as_list,
     count_acknowledged_before,
-    hash_key,
-    hash_keys,
+    hashable,
+    hashable_set,
     keyed_writes,
-    micro_operations,
+    split_transactions,
 )
 from chaosctl.history.visibility.losses import missed_by_final_reads, rolled_back_writes, unread_nodes, vanished_writes
 
@@ -41,7 +41,7 @@ def compare_growing_set(recording: Recording) -> Visibility:
     has broken no promise to the writer.
     """
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
-    writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in adds]
+    writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in adds]
     reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in successful_calls(recording, "read")]
     visibility = _compare_elements(writes, reads)
 
@@ -60,27 +60,21 @@ def compare_sets(recording: Recording) -> Visibility:
     adds = keyed_writes(recording, "add")
     removals = keyed_writes(recording, "remove")
     reads = [Read(call, str(call.result[0]), as_list(call.result[1])) for call in successful_calls(recording, "read")]
-    _compare_elements(adds, reads)  # Fills in `missed` as if there were no removals.
-
-    # Indexes in the history: the first removal and the last add of each element.
-    first_removal_at = {(write.key, write.value): write.invocation_index for write in reversed(removals)}
-    last_add_at = {(write.key, write.value): write.invocation_index for write in adds}
-    never_added_again = [
-        write
-        for write in removals
-        if last_add_at.get((write.key, write.value), BEFORE_FIRST_ROW) < write.invocation_index
-    ]
-    by_key = acknowledged_by_key(never_added_again)
+    adds_by_key = acknowledged_by_key(adds)
+    removals_by_key = acknowledged_by_key(_never_added_again(removals, adds))
+    first_removal_index = {(write.key, write.value): write.invocation_index for write in reversed(removals)}
 
     for read in reads:
-        returned_values = hash_keys(read.values)
-        completion_index = read.call.last.index
-        earlier_removals = acknowledged_before(by_key[read.key], read.call)
-        # A removal that began before the read ended may have taken effect, and so explains the absent element.
-        read.missed = [
-            add for add in read.missed if first_removal_at.get((add.key, add.value), END_OF_TIME) > completion_index
-        ]
-        read.missed += [removal for removal in earlier_removals if removal.value in returned_values]
+        returned_values = hashable_set(read.values)
+        for add in acknowledged_before(adds_by_key[read.key], read.call):
+            if add.value in returned_values:
+                continue
+            # A removal that began before the read ended may have taken effect, and so explains the absent element.
+            if first_removal_index.get((add.key, add.value), END_OF_TIME) > read.call.last.index:
+                read.missed.append(add)
+        for removal in acknowledged_before(removals_by_key[read.key], read.call):
+            if removal.value in returned_values:
+                read.missed.append(removal)
 
     lost = {write for read in reads if read.call.invoked.final for write in read.missed}
     return Visibility(sorted(adds + removals, key=lambda write: write.invocation_index), reads, lost)
@@ -93,44 +87,31 @@ def compare_list_transactions(recording: Recording) -> Visibility:
     *vanished*: reads missed them, and no later read returned them. Such an append is lost if the last read that missed
     it has an element that was appended after it. It is also lost if a crash removed it from every node.
     """
-    visibility = _compare_elements(*micro_operations(recording, as_list))
+    appends, reads = split_transactions(recording, as_list)
+    visibility = _compare_elements(appends, reads)
 
-    appended_at = {(write.key, write.value): write.invocation_index for write in visibility.writes}
-    vanished = vanished_writes(visibility.reads)
-    for write, reads in vanished.items():
-        latest_list = hash_keys(reads[-1].values)
+    append_index = {(write.key, write.value): write.invocation_index for write in appends}
+    vanished = vanished_writes(reads)
+    for write, missing_reads in vanished.items():
+        latest_list = hashable_set(missing_reads[-1].values)
         has_later_append = any(
-            appended_at.get((write.key, value), BEFORE_FIRST_ROW) > write.ack_index for value in latest_list
+            append_index.get((write.key, value), BEFORE_FIRST_ROW) > write.ack_index for value in latest_list
         )
         if has_later_append:
             visibility.lost.add(write)
-    visibility.lost |= rolled_back_writes(recording, vanished, visibility.reads)
+    visibility.lost |= rolled_back_writes(recording, vanished, reads)
     visibility.is_exact = vanished.keys() <= visibility.lost
     return visibility
 
 
 def compare_account(recording: Recording) -> Visibility:
-    """Compare the statements and balances of an account with its entries: deposits and withdrawals.
-
-    A statement lists the entries, and each entry's answer gives its `place`: its line in the statement. A balance lists
-    no entries, but gives the place up to which it has counted. So a balance at place 7 misses an entry at place 8, if
-    that entry was acknowledged before the balance was requested.
-    """
+    """Compare the statements and balances of an account with its entries: deposits and withdrawals."""
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
     writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
     statements = [_read_of_rows(call) for call in successful_calls(recording, "statement")]
     visibility = _compare_elements(writes, statements)
 
-    acknowledged_writes = acknowledged_by_key(writes)[ONLY_KEY]
-    places = {write: write.call.result["place"] for write in acknowledged_writes}
-    # Places need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.
-    highest_places = list(accumulate(places.values(), max))
-    for call in successful_calls(recording, "balance"):
-        place = call.result["place"]
-        start = bisect_right(highest_places, place)  # No write before this one has a later place.
-        earlier_writes = acknowledged_writes[start : count_acknowledged_before(acknowledged_writes, call)]
-        missed = [write for write in earlier_writes if places[write] > place]
-        visibility.reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
+    visibility.reads += _balance_reads(recording, acknowledged_by_key(writes)[ONLY_KEY])
     visibility.reads.sort(key=lambda read: read.invocation_index)
     return visibility
 
@@ -160,6 +141,35 @@ def compare_tasks(recording: Recording) -> Visibility:
     return visibility
 
 
+def _never_added_again(removals: list[Write], adds: list[Write]) -> list[Write]:
+    last_add_index = {(add.key, add.value): add.invocation_index for add in adds}
+    return [
+        removal
+        for removal in removals
+        if last_add_index.get((removal.key, removal.value), BEFORE_FIRST_ROW) < removal.invocation_index
+    ]
+
+
+def _balance_reads(recording: Recording, acknowledged_writes: list[Write]) -> list[Read]:
+    """Return the reads of an account's balance, with the entries that they missed.
+
+    The answer to an entry gives its `place`, its line in the statement. A balance gives the place up to which it has
+    counted. So a balance at place 7 misses an entry at place 8 that was acknowledged before it was requested.
+    """
+    places = {write: write.call.result["place"] for write in acknowledged_writes}
+    # Places need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.
+    highest_places = list(accumulate(places.values(), max))
+
+    reads = []
+    for call in successful_calls(recording, "balance"):
+        place = call.result["place"]
+        start = bisect_right(highest_places, place)  # No write before this one has a later place.
+        earlier_writes = acknowledged_writes[start : count_acknowledged_before(acknowledged_writes, call)]
+        missed = [write for write in earlier_writes if places[write] > place]
+        reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
+    return reads
+
+
 def _read_of_rows(call: Call) -> Read:
     """Return the read of a statement or of the books. Each row starts with the number of its entry or order."""
     return Read(call, ONLY_KEY, [row[0] for row in call.result])
@@ -169,7 +179,7 @@ def _compare_elements(writes: list[Write], reads: list[Read]) -> Visibility:
     """Fill in what each read missed: every acknowledged element that it does not return."""
     by_key = acknowledged_by_key(writes)
     for read in reads:
-        returned_values = hash_keys(read.values)
+        returned_values = hashable_set(read.values)
         earlier_writes = acknowledged_before(by_key[read.key], read.call)
         read.missed = [write for write in earlier_writes if write.value not in returned_values]
     return Visibility(writes, reads, missed_by_final_reads(reads))

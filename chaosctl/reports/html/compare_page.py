@@ -77,7 +77,7 @@ def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mappin
         [
             _availability_overlay(document, runs.get(0)),
             overview,
-            *_differing_metrics(document, metrics, labels),
+            *_metric_pictures(document, metrics, labels),
             details,
         ],
         failed=[_variant_label(column) for column in columns if _has_failed(column)],
@@ -135,7 +135,7 @@ def _availability_y(share: float) -> float:
     return round(BOTTOM_Y - OVERLAY_HEIGHT * share, 1)
 
 
-def _differing_metrics(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[Picture]:
+def _metric_pictures(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[Picture]:
     """Yield box plots of each metric in which the variants differ. Only the first picture has a legend."""
     selected = compare_text.select_metrics(document["metrics"], metrics)
     differing = [metric for metric in selected if compare_text.is_worth_showing(metric) and _differs(metric)]
@@ -161,8 +161,8 @@ def _metric_picture(metric: ComparedMetric, labels: Sequence[str], note: str) ->
     title = ", ".join([metric["metric"], *slices, phase])
 
     highest = max(value["max"] for value in metric["values"] if value is not None)
-    spreads = _variant_box_plots(metric, labels, axis_end_for(highest, metric["unit"]))
-    return Picture(printable(title), list(spreads), "spreads", note)
+    box_plots = _variant_box_plots(metric, labels, axis_end_for(highest, metric["unit"]))
+    return Picture(printable(title), list(box_plots), "spreads", note)
 
 
 def _variant_box_plots(metric: ComparedMetric, labels: Sequence[str], axis_end: float) -> Iterator[BoxPlot]:

@@ -109,13 +109,14 @@ class MessageDiagram:
 
 @dataclass
 class _EvidenceRows:
-    """The rows that a check's evidence names, and their times in nanoseconds."""
+    """The rows that a check's evidence names."""
 
     operations: dict[int, Call]
     """By the index of the invocation."""
     event_ids: set[str]
     message_ids: set[int]
     times_ns: list[int]
+    """Of the findings, operations and events. The times of messages are only in their log."""
 
 
 def message_diagrams(run: StoredRun, check: CheckResult, phases: Phases, decisive_ns: int) -> list[MessageDiagram]:
@@ -127,8 +128,8 @@ def message_diagrams(run: StoredRun, check: CheckResult, phases: Phases, decisiv
     evidence = _evidence_rows(run, check)
     try:
         messages = _message_rows(run, evidence.message_ids)
-        evidence.times_ns += [row.time for rows in messages.values() for row in rows]
-        clusters = _clusters(evidence.times_ns)
+        message_times_ns = [row.time for rows in messages.values() for row in rows]
+        clusters = _clusters(evidence.times_ns + message_times_ns)
         # The cluster that spans `decisive_ns` moves to the front. The sort is stable, so the rest stay in time order.
         clusters.sort(key=lambda cluster: cluster[0] <= decisive_ns <= cluster[-1], reverse=True)
         diagrams = [_diagram(run, evidence, cluster, phases) for cluster in clusters[:MAX_DIAGRAMS]]
@@ -176,7 +177,7 @@ def _diagram(run: StoredRun, evidence: _EvidenceRows, times_ns: list[int], phase
 
 
 def _evidence_rows(run: StoredRun, check: CheckResult) -> _EvidenceRows:
-    """Look up what the evidence names. The times of its messages are left to the caller, which reads their log."""
+    """Look up what the evidence names."""
     findings = list(check.evidence)
     if check.contradiction is not None:
         # The history is not linearizable. Also show the operation with the impossible answer (`stuck`), and those
@@ -232,8 +233,8 @@ def _is_visible(time_ns: int, scale: Scale) -> bool:
 
 
 def _is_call_visible(call: Call, scale: Scale) -> bool:
-    invoked, completed, _ = call
-    return invoked.time <= scale.end_ns and (completed is None or completed.time >= scale.start_ns)
+    ended_before = call.completed is not None and call.completed.time < scale.start_ns
+    return call.invoked.time <= scale.end_ns and not ended_before
 
 
 def _context_messages(
@@ -302,13 +303,13 @@ def _arrows(
     delays_ns = []
     for sent, *later in messages.values():
         delays_ns += [row.time - sent.time for row in later if row.status == "delivered"]
-    late_ns = LATE_FACTOR * median(delays_ns) if delays_ns else 0
+    late_after_ns = LATE_FACTOR * median(delays_ns) if delays_ns else 0
     under_way = _ArrowEnd(scale.end_ns, "under-way", "not delivered before the run ended")
 
     for message_id, (sent, *later) in messages.items():
         route = f"message {message_id}: {sent.type} from {sent.process} to {sent.dest}, sent {time_text(sent.time)}"
         # A duplicated message has several ends. One that has none was still under way when the run ended.
-        ends = [_arrow_end(sent, row, late_ns) for row in later]
+        ends = [_arrow_end(sent, row, late_after_ns) for row in later]
         for end in ends or [under_way]:
             left, right = scale.x(sent.time), scale.x(end.time_ns)
             if end.status == "lost":  # A message that was dropped at once still needs a visible arrow.
@@ -333,10 +334,10 @@ class _ArrowEnd(NamedTuple):
     text: str
 
 
-def _arrow_end(sent: MessageRow, row: MessageRow, late_ns: float) -> _ArrowEnd:
+def _arrow_end(sent: MessageRow, row: MessageRow, late_after_ns: float) -> _ArrowEnd:
     if row.status == "dropped":
         return _ArrowEnd(row.time, "lost", f"lost at {time_text(row.time)}: {row.why}")
-    status: ArrowStatus = "late" if row.time - sent.time > late_ns else "delivered"
+    status: ArrowStatus = "late" if row.time - sent.time > late_after_ns else "delivered"
     return _ArrowEnd(row.time, status, f"{status} {time_text(row.time)}")
 
 

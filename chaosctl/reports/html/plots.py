@@ -115,7 +115,7 @@ def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
     if by_result["not-sent"]:
         ticks.append((NOT_SENT_Y, "not sent"))
     timeout_ns = recording.info.timeout * NS_PER_S
-    timeout_y = axis.y(timeout_ns) if timeout_ns <= 10**axis.high else None
+    timeout_y = axis.y(timeout_ns) if timeout_ns <= 10**axis.high_power else None
     return LatencyPlot(groups, ticks, timeout_y)
 
 
@@ -150,10 +150,10 @@ class _Point(NamedTuple):
 
 
 class _LatencyAxis(NamedTuple):
-    """A logarithmic axis from 10**low to 10**high nanoseconds."""
+    """A logarithmic axis from 10**low_power to 10**high_power nanoseconds."""
 
-    low: int
-    high: int
+    low_power: int
+    high_power: int
 
     @classmethod
     def around(cls, calls: Sequence[Call]) -> "_LatencyAxis":
@@ -164,13 +164,13 @@ class _LatencyAxis(NamedTuple):
         return cls(low, max(high, low + 1))
 
     def y(self, latency_ns: float) -> float:
-        decades = math.log10(max(latency_ns, 10**self.low)) - self.low
-        share = decades / (self.high - self.low)
+        decades = math.log10(max(latency_ns, 10**self.low_power)) - self.low_power
+        share = decades / (self.high_power - self.low_power)
         return round(BOTTOM_Y - share * (BOTTOM_Y - TOP_Y), 1)
 
     def ticks(self) -> Iterator[tuple[float, str]]:
         """Yield (y, label) for each power of ten."""
-        for power in range(self.low, self.high + 1):
+        for power in range(self.low_power, self.high_power + 1):
             latency_ns = 10**power
             if latency_ns < NS_PER_S:
                 yield self.y(latency_ns), f"{latency_ns / NS_PER_MS:g} ms"

@@ -139,12 +139,12 @@ class Curve:
 
 
 def render_search_page(
-    kind: str, header: Header, parts: list[Picture | Table | Overlay], failed: Sequence[str] = ()
+    search_name: str, header: Header, parts: list[Picture | Table | Overlay], failed: Sequence[str] = ()
 ) -> str:
     """Render the parts that have rows. `failed` lists the variant labels to mark."""
     shown = [part for part in parts if part.rows]
     return render_template(
-        "search.html.j2", title=f"{kind}: {header.headline}", header=header, parts=shown, failed=failed
+        "search.html.j2", title=f"{search_name}: {header.headline}", header=header, parts=shown, failed=failed
     )
 
 

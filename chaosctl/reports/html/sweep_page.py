@@ -33,7 +33,7 @@ from chaosctl.text import printable, shell_argument
 MAX_LISTED_SEEDS = 10
 
 
-SPREAD_NOTE = "Line: minimum to maximum. Box: 5th to 95th percentile. Blue mark: median."
+BOX_PLOT_NOTE = "Line: minimum to maximum. Box: 5th to 95th percentile. Blue mark: median."
 
 
 def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
@@ -49,13 +49,13 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
         tested=sweep_text.tested_line(document),
     )
     if document["groups"]:
-        examples = _failed_seeds(document, runs)
+        examples = _failures_table(document, runs)
     else:
         examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
-    return render_search_page("sweep", header, [examples, _undecided_seeds(document), *_sweep_pictures(document)])
+    return render_search_page("sweep", header, [examples, _undecided_table(document), *_sweep_pictures(document)])
 
 
-def _failed_seeds(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
+def _failures_table(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
     rows = []
     commands = []
     for group in document["groups"]:
@@ -66,7 +66,7 @@ def _failed_seeds(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table
     return Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), rows, commands=commands)
 
 
-def _undecided_seeds(document: SweepDocument) -> Table:
+def _undecided_table(document: SweepDocument) -> Table:
     groups = document["broken"] + document["unknown"]
     rows = [(f"{group['count']:,}", _seed_list(group["seeds"]), printable(group["why"])) for group in groups]
     return Table("Seeds without a verdict", ("number", "seeds", "reason"), rows)
@@ -82,17 +82,17 @@ def _sweep_pictures(document: SweepDocument) -> Iterator[Picture]:
     metrics = document["metrics"]
     names = [name for name in metrics if sweep_text.is_shown_in_html(name)]
     main_names = sweep_text.main_metrics(names)
-    main = [_seed_spread(name, metrics[name]) for name in main_names]
-    others = [_seed_spread(name, metrics[name]) for name in names if name not in main_names]
-    yield Picture("Metrics: spread over the seeds", main, "spreads", SPREAD_NOTE)
-    yield Picture("More metrics", others, "spreads", SPREAD_NOTE, is_folded=True)
+    main = [_metric_box_plot(name, metrics[name]) for name in main_names]
+    others = [_metric_box_plot(name, metrics[name]) for name in names if name not in main_names]
+    yield Picture("Metrics: spread over the seeds", main, "spreads", BOX_PLOT_NOTE)
+    yield Picture("More metrics", others, "spreads", BOX_PLOT_NOTE, is_folded=True)
 
     events = document["sometimes"]
     bars = [count_bar(printable(name), event["seeds"], of=document["seeds"]) for name, event in events.items()]
     yield Picture("Events: number of seeds in which they happened", bars, "bars", is_folded=True)
 
 
-def _seed_spread(name: str, metric: Mapping[str, Any]) -> BoxPlot:
+def _metric_box_plot(name: str, metric: Mapping[str, Any]) -> BoxPlot:
     """Return the box plot of one metric over the seeds of a sweep."""
     unit = metric["unit"]
     text = format_metric(metric["median"], unit)

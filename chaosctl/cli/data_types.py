@@ -1,8 +1,9 @@
 """The data types that `chaosctl check --model` knows, and how to detect one from the operations of a history.
 
-Each *kind* of history has a set of operation names and a test for the shape of their values. Names alone are not
-enough: both "list-append" and "rw-register" have only `txn`. The table HISTORY_KINDS, at the end, lists all kinds.
-Messages call a kind a "model", as the option does.
+A history of `enqueue` and `dequeue` is a "queue". But the names of operations are not always enough: "list-append" and
+"rw-register" both have only `txn`. So each entry of DATA_TYPES, at the end of this file, also tests the values.
+
+Messages for the user say "model" for a data type, as the option does.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -31,21 +32,21 @@ from chaosctl.checkers.model_choice import fits_model
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import Call
 
-MAX_SUGGESTED_MODELS = 3
+MAX_SUGGESTED_TYPES = 3
 
 BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
 
 LOCK_CHECKS = ("linearizable", "sequential")
 
-TRANSACTION_KINDS = ("list-append", "rw-register", "long-fork")
-"""The kinds that are checked for isolation levels."""
+TRANSACTION_TYPES = ("list-append", "rw-register", "long-fork")
+"""The data types that are checked for isolation levels."""
 
 OBJECT_MODELS: dict[str, type[Model]] = {
     **MODELS,
     "owner-aware-mutex": OwnerAwareMutex,
     "reentrant-mutex": ReentrantMutex,
 }
-"""The kinds that have a `Model`, which says how one object behaves if operations come one at a time.
+"""The data types that have a `Model`, which says how one object behaves if operations come one at a time.
 
 The two added mutexes expect a history prepared by `with_owners`.
 """
@@ -64,7 +65,7 @@ EXPECTED_VALUES = {
     "bank": "transfer {from, to, amount} and read {account: balance}",
     "kafka": "Maelstrom's form of keys, offsets and messages",
 }
-"""The values that a model requires, for error messages."""
+"""The values that a data type requires, for error messages."""
 
 
 class Signature(NamedTuple):
@@ -91,7 +92,7 @@ def _always(_calls: list[Call]) -> bool:
 
 
 @dataclass(frozen=True, kw_only=True)
-class HistoryKind:
+class DataType:
     """A data type that a history may exercise, and the checks that apply to it."""
 
     operations: frozenset[str]
@@ -101,71 +102,70 @@ class HistoryKind:
     fits: CallsPredicate = _always
     """Whether the values of the calls have the right shape."""
     is_likely: CallsPredicate = _always
-    """Whether to assume this kind if it fits and the user names no model."""
+    """Whether to assume this data type if it fits and the user names no model."""
 
 
-def choose_kind(path: Path, calls: list[Call], requested: str, checks: Sequence[str]) -> str:
-    """Return the `requested` model, or if that is empty the first one that fits the calls and supports `checks`.
+def choose_data_type(path: Path, calls: list[Call], requested: str | None, checks: Sequence[str]) -> str:
+    """Return the `requested` data type, or else the first one that fits the calls and supports `checks`.
 
-    Raises BadInput if no model fits, or the requested one does not.
+    Raises BadInput if none fits, or the requested one does not.
     """
-    # Each list narrows the one before it: the kinds that can read this history, those of them that we would assume
-    # without being asked, and those of them that also support the user's checks.
     operations = {call.invoked.f for call in calls}
-    fitting_kinds = [name for name, kind in HISTORY_KINDS.items() if operations <= kind.operations and kind.fits(calls)]
-    likely_kinds = [name for name in fitting_kinds if HISTORY_KINDS[name].is_likely(calls)]
-    kinds_with_checks = [name for name in likely_kinds if set(checks) <= set(HISTORY_KINDS[name].checks)]
-    if not requested and kinds_with_checks:
-        return kinds_with_checks[0]
-    if not requested and not likely_kinds:
-        raise BadInput(f"{path}: {_why_none_fits(operations)}")
+    fitting_types = [
+        name for name, data_type in DATA_TYPES.items() if operations <= data_type.operations and data_type.fits(calls)
+    ]
+    likely_types = [name for name in fitting_types if DATA_TYPES[name].is_likely(calls)]
+    types_with_checks = [name for name in likely_types if set(checks) <= set(DATA_TYPES[name].checks)]
+    best_guess = next(iter(types_with_checks + likely_types), None)
 
-    # Now validate the requested kind. If there is none, every likely kind lacks one of the checks. We then validate
-    # the first of them, so that the error names that check.
-    name = requested or likely_kinds[0]
-    kind = HISTORY_KINDS[name]
-    suggestions = kinds_with_checks or likely_kinds
-    hint = f' Did you mean "{suggestions[0]}"?' if suggestions else ""
-    if unsupported := sorted(operations - kind.operations):
-        supported = ", ".join(sorted(kind.operations))
-        raise BadInput(f"{path}: model {name} does not support {', '.join(unsupported)}. Valid: {supported}.{hint}")
-    if name not in fitting_kinds:
-        raise BadInput(f"{path}: the values of the history do not fit model {name}.{hint}")
+    name = requested or best_guess
+    if name is None:
+        raise BadInput(f"{path}: {_why_none_fits(operations)}")
+    if name not in fitting_types:
+        hint = f' Did you mean "{best_guess}"?' if best_guess else ""
+        raise BadInput(f"{path}: {_why_it_does_not_fit(name, operations)}{hint}")
     for check in checks:
         _require_support(check, name)
     return name
 
 
-def _require_support(check: str, model: str) -> None:
-    """Raise BadInput, with the models that a check supports, if this model is not one of them."""
-    supported = [name for name, kind in HISTORY_KINDS.items() if check in kind.checks]
-    if model not in supported:
-        what = "transactions on lists or registers" if model in TRANSACTION_KINDS else model
+def _require_support(check: str, type_name: str) -> None:
+    """Raise BadInput unless a check applies to this data type."""
+    supported = [name for name, data_type in DATA_TYPES.items() if check in data_type.checks]
+    if type_name not in supported:
+        what = "transactions on lists or registers" if type_name in TRANSACTION_TYPES else type_name
         raise BadInput(f"--check: {check} does not support {what}. It supports: {', '.join(supported)}.")
 
 
+def _why_it_does_not_fit(name: str, operations: set[str]) -> str:
+    supported = DATA_TYPES[name].operations
+    if unsupported := sorted(operations - supported):
+        return f"model {name} does not support {', '.join(unsupported)}. Valid: {', '.join(sorted(supported))}."
+    return f"the values of the history do not fit model {name}."
+
+
 def _why_none_fits(operations: set[str]) -> str:
-    """Explain which values or operations the closest models require."""
+    """Explain which values or operations the closest data types require."""
     operations_text = ", ".join(sorted(operations))
-    if candidates := [name for name in EXPECTED_VALUES if operations <= HISTORY_KINDS[name].operations]:
+    if candidates := [name for name in EXPECTED_VALUES if operations <= DATA_TYPES[name].operations]:
         needs = "; ".join(f"{name} needs {EXPECTED_VALUES[name]}" for name in candidates)
         return f"no model fits the values of {operations_text}. Model {needs}."
 
     def distance(name: str) -> tuple[int, int]:
-        """Sort the kind that shares the most operations first, and among equals the smallest."""
-        kind_operations = HISTORY_KINDS[name].operations
-        return -len(operations & kind_operations), len(kind_operations)
+        """Sort the data type that shares the most operations first, and among equals the smallest."""
+        own_operations = DATA_TYPES[name].operations
+        return -len(operations & own_operations), len(own_operations)
 
-    nearest_kinds = sorted(HISTORY_KINDS, key=distance)[:MAX_SUGGESTED_MODELS]
-    nearest = "; ".join(f"{name} has {', '.join(sorted(HISTORY_KINDS[name].operations))}" for name in nearest_kinds)
+    nearest_types = sorted(DATA_TYPES, key=distance)[:MAX_SUGGESTED_TYPES]
+    nearest = "; ".join(f"{name} has {', '.join(sorted(DATA_TYPES[name].operations))}" for name in nearest_types)
     return f"no model has the operations {operations_text}. Nearest: {nearest}. Rename the operations in the file."
 
 
-# The kinds, and the tests for the shape of their values.
+# The data types, and the tests for the shape of their values.
 
 
-def _object_kind(name: str, model: type[Model]) -> HistoryKind:
-    """Return the kind of history for a sequential specification."""
+def _object_type(name: str, model: type[Model]) -> DataType:
+    """Return the data type for a sequential specification."""
     checks = ["linearizable", "sequential"]
     if issubclass(model, Register | KeyValue):
         checks += SESSION_CHECKS
@@ -174,7 +174,7 @@ def _object_kind(name: str, model: type[Model]) -> HistoryKind:
     elif name == "queue":
         checks += QUEUE_CHECKS
     default_checks = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
-    return HistoryKind(
+    return DataType(
         operations=model.operations,
         fits=lambda calls: fits_model(model(), calls),
         checks=tuple(checks),
@@ -233,8 +233,8 @@ def _is_long_fork(calls: list[Call]) -> bool:
     return longest_read > 1 and len(set(written_keys)) == len(written_keys)
 
 
-def _transaction_kind(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -> HistoryKind:
-    return HistoryKind(
+def _transaction_type(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -> DataType:
+    return DataType(
         operations=frozenset({"txn"}),
         fits=fits,
         checks=(*LEVELS, *more_checks),
@@ -242,39 +242,39 @@ def _transaction_kind(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -
     )
 
 
-def _lock_kind(is_likely: CallsPredicate) -> HistoryKind:
-    return HistoryKind(
+def _lock_type(is_likely: CallsPredicate) -> DataType:
+    return DataType(
         operations=Mutex.operations, checks=LOCK_CHECKS, default_checks=("linearizable",), is_likely=is_likely
     )
 
 
-def _kind_with_one_check(check: str, operations: Collection[str], fits: CallsPredicate = _always) -> HistoryKind:
-    return HistoryKind(operations=frozenset(operations), fits=fits, checks=(check,), default_checks=(check,))
+def _type_with_one_check(check: str, operations: Collection[str], fits: CallsPredicate = _always) -> DataType:
+    return DataType(operations=frozenset(operations), fits=fits, checks=(check,), default_checks=(check,))
 
 
-HISTORY_KINDS = {
-    "long-fork": _transaction_kind(
+DATA_TYPES = {
+    "long-fork": _transaction_type(
         lambda calls: fits_model(MultiRegister(), calls) and _is_long_fork(calls), more_checks=("long-fork",)
     ),
-    "owner-aware-mutex": _lock_kind(is_likely=has_named_owners),
+    "owner-aware-mutex": _lock_type(is_likely=has_named_owners),
     # We never assume that a lock is reentrant. If it is not, an owner that acquires it twice has found a bug.
-    "reentrant-mutex": _lock_kind(is_likely=lambda _calls: False),
-    **{name: _object_kind(name, model) for name, model in MODELS.items()},
-    "drained-queue": HistoryKind(
+    "reentrant-mutex": _lock_type(is_likely=lambda _calls: False),
+    **{name: _object_type(name, model) for name, model in MODELS.items()},
+    "drained-queue": DataType(
         operations=MODELS["queue"].operations | {"drain"},
         fits=_reads_return_lists,
         checks=QUEUE_CHECKS,
         default_checks=("total-queue",),
     ),
-    "list-append": _transaction_kind(lambda calls: _has_micro_operations(calls, (*READS, "append"))),
-    "rw-register": _transaction_kind(
+    "list-append": _transaction_type(lambda calls: _has_micro_operations(calls, (*READS, "append"))),
+    "rw-register": _transaction_type(
         lambda calls: _has_micro_operations(calls, (*READS, *WRITES)), more_checks=("long-fork",)
     ),
-    "broadcast": _kind_with_one_check("set-full", operations={"broadcast", "read"}, fits=_reads_return_lists),
-    "unique-ids": _kind_with_one_check("unique-ids", operations={"generate"}),
-    "echo": _kind_with_one_check("echo", operations={"echo"}),
-    "kafka": _kind_with_one_check("kafka", operations=KAFKA_SIGNATURES.keys(), fits=_is_kafka),
-    "bank": HistoryKind(
+    "broadcast": _type_with_one_check("set-full", operations={"broadcast", "read"}, fits=_reads_return_lists),
+    "unique-ids": _type_with_one_check("unique-ids", operations={"generate"}),
+    "echo": _type_with_one_check("echo", operations={"echo"}),
+    "kafka": _type_with_one_check("kafka", operations=KAFKA_SIGNATURES.keys(), fits=_is_kafka),
+    "bank": DataType(
         operations=frozenset({"transfer", "read"}),
         fits=_is_bank,
         checks=BANK_CHECKS,
@@ -283,4 +283,4 @@ HISTORY_KINDS = {
 }
 """The choices of --model. Order matters: detection picks the first that fits."""
 
-HISTORY_CHECKS = tuple(dict.fromkeys(check for kind in HISTORY_KINDS.values() for check in kind.checks))
+HISTORY_CHECKS = tuple(dict.fromkeys(check for data_type in DATA_TYPES.values() for check in data_type.checks))

@@ -62,7 +62,7 @@ class TrialClient:
     clock: RunClock
 
     def __post_init__(self) -> None:
-        self.idle: set[MessageKind] = set()
+        self.background_kinds: set[MessageKind] = set()
         """The kinds of messages that occur without requests, such as polls."""
         self.wait_limit_ns = MIN_WAIT_LIMIT_NS
         """Bounds each wait for something that may never happen. It is far longer than a healthy request takes."""
@@ -93,7 +93,7 @@ class TrialClient:
 
     def is_background(self, message: LabelledMessage) -> bool:
         """Return whether a message carries no request's ID, and its kind also occurs in the idle application."""
-        return not message.ids and self.kind_of(message) in self.idle
+        return not message.ids and self.kind_of(message) in self.background_kinds
 
     def messages_since(self, time_ns: int) -> list[LabelledMessage]:
         return [message for message in self._messages if message.time_ns >= time_ns]
@@ -120,7 +120,7 @@ class TrialClient:
         """Wait until every node listens, unless one is gone for good."""
 
         def is_any_down() -> bool:
-            return not all(map(self.members.is_listening, self.plan.nodes)) and not self.members.is_any_gone()
+            return not all(map(self.members.is_listening, self.plan.nodes)) and not self.members.has_lost_node
 
         await self.clock.wait_while(is_any_down, timeout_ns=self.members.init_timeout_ns)
 

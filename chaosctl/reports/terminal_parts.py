@@ -1,0 +1,116 @@
+"""The headline, paragraphs and tables that open the report of a run in a terminal.
+
+`terminal.py` prints them all in the full report, and `screen.py` as many as fit one screen.
+
+Everything is Rich `Text`, never markup, so brackets in a node's output are not interpreted. Colour always comes with a
+symbol or word that says the same.
+"""
+
+import re
+from collections.abc import Sequence
+from textwrap import wrap
+
+from rich.console import Group, RenderableType
+from rich.padding import Padding
+from rich.table import Column, Table
+from rich.text import Text
+
+from chaosctl.history.request_flow import RequestFlow
+from chaosctl.reports.request_text import MAX_STEPS, request_lines
+from chaosctl.reports.steps import StepRow
+from chaosctl.reports.story import Story
+from chaosctl.reports.symbols import Symbols
+from chaosctl.text import printable
+
+VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}
+"""The Rich style of each verdict. A run is "broken" if it ended without one."""
+
+# Widths, in characters.
+INDENT = 2
+COLUMN_GAP = 2
+MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
+MIN_TABLE_WIDTH = 50  # In a narrower table, even short words are broken.
+
+SPACE_BEFORE_UNIT = re.compile(r"(?<=\d) (?=(s|ms|1/s)\b|%)")
+
+
+# Parts of the opening.
+
+
+def headline(story: Story, symbols: Symbols) -> Text:
+    """Return the verdict line, which is red only if the verdict is unexpected."""
+    # An unexpected pass must look like a failure, so an unexpected verdict takes its style from the story's tone.
+    styled_as = story.verdict if story.is_expected else story.tone
+    style = verdict_style(styled_as, is_expected=story.is_expected)
+    text = Text(overflow="fold")
+    text.append(f"{symbols.verdicts.get(story.verdict, '!')} {story.label}", style=style)
+    text.append(f"  {story.name}", style="bold")
+    text.append(f"  ({story.expectation})", style="green" if story.is_expected else "")
+    return text
+
+
+def request_block(flow: RequestFlow, symbols: Symbols, width: int, limit: int = MAX_STEPS) -> RenderableType:
+    """Lay out about `limit` messages of a request, below an empty line."""
+    lines = [Text(f"  {line}") for line in request_lines(flow, symbols, limit)]
+    return Group("", paragraph_of(f"Request {printable(flow.id)}:", width), *lines)
+
+
+def steps_table(steps: Sequence[StepRow]) -> RenderableType:
+    """Lay out the faults of a run that applied them one at a time. The first row has the headings."""
+    table = grid(*(Column(overflow="fold") for _ in StepRow._fields), gap=COLUMN_GAP)
+    for row in steps:
+        is_heading = table.row_count == 0
+        table.add_row(*map(Text, row), style="bold" if is_heading else "")
+    return indented(table)
+
+
+def highlights_table(story: Story, width: int) -> RenderableType:
+    """Lay out the key metrics: name, value and note."""
+    is_wide = width > MIN_TABLE_WIDTH
+    table = grid(gap=COLUMN_GAP)
+    table.add_column(overflow="fold", no_wrap=is_wide)
+    table.add_column(overflow="fold", no_wrap=is_wide)
+    table.add_column(overflow="fold")
+
+    name_width = max(len(metric.name) for metric in story.metrics)
+    value_width = max(len(metric.value) for metric in story.metrics)
+    note_width = width - (INDENT + name_width + COLUMN_GAP + value_width + COLUMN_GAP)
+    for metric in story.metrics:
+        table.add_row(metric.name, metric.value, wrap_text(metric.note, note_width))
+    return indented(table)
+
+
+def verdict_style(verdict: str, *, is_expected: bool) -> str:
+    """Return the style for the verdict of a run or of a check. A failure that the experiment expects is not red."""
+    if is_expected and verdict != "pass":
+        return "bold"
+    return VERDICT_STYLES.get(verdict, "bold")
+
+
+# Layout.
+
+
+def paragraph_of(text: str, width: int) -> RenderableType:
+    """Wrap and indent a paragraph. `width` includes the indent."""
+    return indented(Text(wrap_text(text, width - INDENT), overflow="fold"))
+
+
+def unwrapped_line(text: str, style: str = "") -> Text:
+    """Leave the wrapping of a line to the terminal, so that a command in it can be copied whole."""
+    return Text(text, style=style, no_wrap=True, overflow="ignore")
+
+
+def wrap_text(text: str, width: int) -> str:
+    """Wrap text without separating a number from its unit, as in "103 ms"."""
+    with_glued_units = SPACE_BEFORE_UNIT.sub("\N{NO-BREAK SPACE}", text)
+    lines = wrap(with_glued_units, max(10, width), break_on_hyphens=False)
+    return "\n".join(lines).replace("\N{NO-BREAK SPACE}", " ")
+
+
+def grid(*columns: Column, gap: int) -> Table:
+    """Return a table without borders, with `gap` spaces between its columns."""
+    return Table.grid(*columns, padding=(0, gap, 0, 0))  # As in CSS: top, right, bottom, left.
+
+
+def indented(content: RenderableType) -> RenderableType:
+    return Padding(content, (0, 0, 0, INDENT), expand=False)

@@ -1,0 +1,118 @@
+"""Probes the CPU before a run, and chooses how much slower than real time the run must be.
+
+On a busy machine a process *stalls*: it could run, but has no CPU. A node that stalls for longer than a timeout looks
+as if it had failed. With a *slowdown* of 4, every timer of the run takes four times as long, so a stall of 20 ms costs
+the system under test only 5 ms.
+"""
+
+import math
+import os
+import time
+from typing import NamedTuple
+
+SAFETY_FACTOR = 1.5
+"""Safety factor on measured delays. Unlike the probe, a run has several processes that wait for each other."""
+
+MAX_AUTO_SLOWDOWN = 20
+"""Largest slowdown that chaosctl chooses for up to `MANY_NODES` nodes. Beyond it, a 5 s run takes minutes."""
+
+MANY_NODES = 20
+"""Above this number, the nodes themselves overload the machine, and the run is slowed down for them."""
+
+ROUND_TRIP_CPU_S = 200e-6
+"""CPU time of the runner and two nodes for a request and its reply (measured: 70 to 140 us per message)."""
+
+TIMEOUTS_PER_ELECTION = 5
+"""In a contested election, every node may contact every other within this many of the shortest timeouts."""
+
+MAX_ELECTION_SLOWDOWN = 100
+"""Largest slowdown that chaosctl chooses at all. A hundred nodes on a busy machine need it to elect a leader."""
+
+MAX_SLOWDOWN = 1000
+"""The largest factor that a user can set."""
+
+
+class StallSummary(NamedTuple):
+    """What `measure_stalls` saw."""
+
+    longest_s: float
+    """Longest time without a CPU."""
+    mean_s: float
+    """Expected wait of work that arrives at a random moment."""
+    cpu_share: float = 1.0
+    """Share of one CPU that the probe got."""
+
+
+def choose_slowdown(timeout_s: float, latency_s: float, node_count: int) -> float:
+    """Return the slowdown at which this machine does not disturb a run whose shortest timeout is `timeout_s`.
+
+    The result is the larger of two needs: stalls must look short, and a large cluster needs time for an election.
+    """
+    stalls = measure_stalls()
+    for_stalls = _slowdown_for_stalls(stalls, timeout_s, latency_s)
+    if node_count <= MANY_NODES:
+        return for_stalls
+    return max(for_stalls, _slowdown_for_election(stalls.cpu_share, timeout_s, node_count))
+
+
+def _slowdown_for_stalls(stalls: StallSummary, timeout_s: float, latency_s: float) -> float:
+    """Return the slowdown at which the longest stall fits into the shortest timeout, and the mean into the latency.
+
+    A stall of 100 ms and a timeout of 50 ms need a slowdown of 3, with the safety factor. The latency is the weaker
+    demand: if not even `MAX_AUTO_SLOWDOWN` would meet it, we ignore it instead of running that slowly in vain.
+    """
+    for_timeouts = slowdown_for(stalls.longest_s, timeout_s)
+    for_latency = slowdown_for(stalls.mean_s, latency_s)
+    needed = for_timeouts if for_latency > MAX_AUTO_SLOWDOWN else max(for_timeouts, for_latency)
+    return min(MAX_AUTO_SLOWDOWN, needed)
+
+
+def _slowdown_for_election(cpu_share: float, timeout_s: float, node_count: int) -> float:
+    """Return the slowdown at which the CPUs can carry an election in which every node contacts every other."""
+    available_cpus = (os.cpu_count() or 1) * cpu_share
+    election_s = node_count**2 * ROUND_TRIP_CPU_S / available_cpus
+    needed = slowdown_for(election_s, TIMEOUTS_PER_ELECTION * timeout_s)
+    return min(MAX_ELECTION_SLOWDOWN, needed)
+
+
+def slowdown_for(delay_s: float, limit_s: float) -> float:
+    """Return the smallest whole slowdown at which a delay in real time fits into a limit of the experiment."""
+    return float(min(MAX_SLOWDOWN, max(1, math.ceil(SAFETY_FACTOR * delay_s / limit_s))))
+
+
+# Measuring the machine.
+
+MIN_PROBE_S = 0.12
+MAX_PROBE_S = 1.0
+
+PROBE_STALL_FACTOR = 3
+"""Stalls come in bursts, so the probe runs for this many times the length of its longest stall."""
+
+MIN_CPU_SHARE = 0.01
+"""CPU time is counted in ticks, so a short probe on a busy machine may measure zero."""
+
+
+def measure_stalls() -> StallSummary:
+    """Read the clock in a busy loop. Gaps between readings are times in which this process had no CPU."""
+    start_s = time.monotonic()
+    last_reading_s = start_s
+    cpu_before_s = time.process_time()
+    longest_s = 0.0
+    sum_of_squares = 0.0
+    while last_reading_s - start_s < _probe_duration_s(longest_s):
+        now_s = time.monotonic()
+        gap_s = now_s - last_reading_s
+        longest_s = max(longest_s, gap_s)
+        sum_of_squares += gap_s**2
+        last_reading_s = now_s
+
+    elapsed_s = last_reading_s - start_s
+    # Work arrives during a gap of length t with probability t / elapsed, and then waits t / 2 on average.
+    mean_s = sum_of_squares / 2 / elapsed_s
+    cpu_share = (time.process_time() - cpu_before_s) / elapsed_s
+    return StallSummary(longest_s, mean_s, max(cpu_share, MIN_CPU_SHARE))
+
+
+def _probe_duration_s(longest_stall_s: float) -> float:
+    """Return how long to measure: briefly on an idle machine, and longer once a long stall was seen."""
+    return min(MAX_PROBE_S, max(MIN_PROBE_S, PROBE_STALL_FACTOR * longest_stall_s))
