@@ -26,6 +26,7 @@ from typing import NoReturn
 
 import msgspec
 
+from chaosctl.adapter.cpu_pinning import PinningUnderLoad
 from chaosctl.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.adapter.output import JsonObject, Output
 from chaosctl.adapter.query import QueryRequest
@@ -120,8 +121,10 @@ def _wait_until_ready(driver: SystemDriver, timeout_s: float, *, needs_setup: bo
 def _serve(driver: SystemDriver, programs: ServicePrograms, output: Output, timeout_s: float) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     workers = WorkerPool(driver.system.max_clients)
+    pinning = PinningUnderLoad()
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
+            pinning.count_operation()
             deadline = time.monotonic() + timeout_s
             queued_ns = time.monotonic_ns() if workers.are_all_busy else None
             workers.submit(partial(_perform, driver, message, output, deadline, queued_ns))
