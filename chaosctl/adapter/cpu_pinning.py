@@ -1,9 +1,11 @@
 """Keeps the threads of a busy adapter on one CPU, which doubles the number of requests that it can send.
 
 An adapter sends each operation from a thread, and only one thread at a time may run Python code. A thread hands the
-interpreter's lock on at every system call. If Linux spreads the threads over several CPUs, each handover has to wake
-another CPU, and that costs as much as the request itself. Against a fast HTTP server on 2 cores, we measured 2,300
-requests per second without pinning, and 6,000 with it.
+global interpreter lock (GIL) on at every system call.
+
+If Linux spreads the threads over several CPUs, each handover has to wake another CPU, and that costs as much as the
+request itself. Against a fast HTTP server on 2 cores, we measured 2,300 requests per second without pinning, and 6,000
+with it.
 
 Pinning has a price: the adapter can no longer move away from a CPU that another process occupies, and that wait would
 count as the service's latency. So it begins only under a load at which the handovers cost more.

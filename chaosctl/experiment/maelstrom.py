@@ -107,6 +107,7 @@ def experiment_text(options: MaelstromOptions) -> str:
     timed_faults = schedule_faults(faults, _nemesis_interval_s(options), options.time_limit_s)
     sections += [_section("[[faults]]", fault) for fault in timed_faults]
 
+    # Only the txn workloads have no fixed checks. As in Maelstrom, --consistency-models applies to them alone.
     checks = DEFAULT_CHECKS.get(_workload_kind(options), options.consistency_models)
     sections.append(_section("[expect]", {"verdict": "pass", "checks": checks}))
     if options.availability is not None:

@@ -129,7 +129,7 @@ class HistoryBuilder:
             hint = f'Did you mean "{close_matches[0]}"?' if close_matches else f"Valid types: {', '.join(ROW_TYPES)}."
             self.add_error(row.line, f"unknown type {quote(row.type)}. {hint}")
         elif _is_nemesis(row.process):
-            if isinstance(row.f, str) and row.type != "invoke":
+            if isinstance(row.f, str) and row.type != "invoke":  # Jepsen logs both rows of a nemesis as "info".
                 self.nemesis.add_operation(row.f, row.value, self._time_ns(row))
         elif row.type == "invoke":
             self._add_invocation(row)

@@ -43,7 +43,7 @@ def enter_mount_namespace() -> str:
 
 def put_on_small_disk(folder: Path) -> None:
     """Mount a tmpfs on a folder and keep its content. Blocks. Call it from the thread that entered the namespace."""
-    original = folder.with_name(f"{folder.name}-made")
+    original = folder.with_name(f"{folder.name}-original")
     folder.rename(original)
     folder.mkdir()
     _mount_tmpfs(folder, DISK_BYTES, flags=0)

@@ -1,4 +1,4 @@
-"""Creates the folder of a run, and writes everything in it except the logs, which the `Recorder` writes.
+"""Creates the folder of a run, and writes its files. Only the JSONL logs come from the `Recorder`.
 
 The folder is readable however the run ends. run.json exists from the start, marked incomplete, and is written again at
 the end or after an error. The metrics and the verdict come last. `history/folder.py` defines the layout.
