@@ -10,8 +10,12 @@ import shutil
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from chaosctl.errors import RunError
+
+if TYPE_CHECKING:
+    from pwd import struct_passwd
 
 MAX_OUTPUT_CHARS = 500
 
@@ -38,7 +42,7 @@ def create_server_folder(folder: Path, user: str) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     folder.chmod(0o700)
     if account := _account_for(user):
-        shutil.chown(folder, user=account, group=account)
+        os.chown(folder, account.pw_uid, account.pw_gid)
 
 
 def run_as(user: str) -> list[str]:
@@ -46,8 +50,10 @@ def run_as(user: str) -> list[str]:
     account = _account_for(user)
     if account is None:
         return []
-    identity = [f"--reuid={account}", f"--regid={account}", "--clear-groups"]
-    return ["setpriv", *identity, f"--inh-caps={READ_ANY_FILE}", f"--ambient-caps={READ_ANY_FILE}"]
+    identity = [f"--reuid={account.pw_uid}", f"--regid={account.pw_gid}", "--clear-groups"]
+    capabilities = [f"--inh-caps={READ_ANY_FILE}", f"--ambient-caps={READ_ANY_FILE}"]
+    # Without this bit, access(2) ignores the capability. Galera would then not find its saved state after a crash.
+    return ["setpriv", *identity, *capabilities, "--securebits=+no_setuid_fixup"]
 
 
 def current_user() -> str:
@@ -65,13 +71,13 @@ def copy_with_owners(template: Path, folder: Path) -> None:
         os.chown(folder / path.relative_to(template), status.st_uid, status.st_gid)
 
 
-def _account_for(user: str) -> str | None:
-    """Return `user`, or "nobody" if that account does not exist. Return None unless we are root."""
+def _account_for(user: str) -> "struct_passwd | None":
+    """Return the account of `user`, or of "nobody" if there is none. Return None unless we are root."""
     import pwd  # noqa: PLC0415 - simulations load this module, also on Windows.
 
     if os.geteuid() != 0:
         return None
     try:
-        return pwd.getpwnam(user).pw_name
+        return pwd.getpwnam(user)
     except KeyError:
-        return "nobody"
+        return pwd.getpwnam("nobody")
