@@ -41,6 +41,8 @@ TABLES = [output for output in OUTPUTS if output.rows]
 PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
+IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
+"""Marks for running a page's commands as written. Comparing three settings of RabbitMQ alone can take half an hour."""
 FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
 HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
@@ -137,7 +139,7 @@ def checkout(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, id=page.name, marks=[pytest.mark.processes] if IS_FULL else [])
+        pytest.param(page, id=page.name, marks=IN_REAL_TIME if IS_FULL else [])
         for page in PAGES
         if page.name != "extend.md"
     ],
