@@ -15,6 +15,7 @@ def test_threads_are_pinned_only_under_a_high_load(monkeypatch, operations_per_s
     cpus_by_thread = {}
     monkeypatch.setattr(cpu_pinning, "time", SimpleNamespace(monotonic=lambda: now_s))
     monkeypatch.setattr(os, "sched_setaffinity", cpus_by_thread.__setitem__)
+    monkeypatch.setattr(os, "sched_setscheduler", lambda *_arguments: None)
     pinning = cpu_pinning.PinningUnderLoad()
 
     for _ in range(operations_per_s):
