@@ -3,13 +3,12 @@
 import gc
 import sys
 
-GC_THRESHOLD = 10_000
-"""Allocations between garbage collections. It is high because imports create many objects and little garbage."""
+from chaosctl import garbage_collector
 
 
 def main() -> None:
     """Run the command line, and end the process with its exit code."""
-    gc.set_threshold(GC_THRESHOLD)
+    garbage_collector.set_threshold(garbage_collector.THRESHOLD)  # Imports create many objects and little garbage.
     try:
         from chaosctl import cli  # noqa: PLC0415 - a node process imports chaosctl without Typer and Rich
 

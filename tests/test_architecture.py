@@ -28,6 +28,7 @@ IMPORTED_ANYWHERE = {
     "masking",
     "text",
     "progress",
+    "garbage_collector",
 }
 
 # The packages that each package may import, besides itself and IMPORTED_ANYWHERE.
@@ -41,6 +42,7 @@ ALLOWED_IMPORTS = {
     "masking": set(),
     "text": set(),
     "progress": set(),
+    "garbage_collector": set(),
     "traffic": set(),
     "node": set(),
     "experiment": {"node"},

@@ -7,7 +7,7 @@ A user's own metric is a Python file, and its path serves as its name. The runne
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
-from chaosctl import progress, registry
+from chaosctl import garbage_collector, progress, registry
 from chaosctl.history.measurements import MeasuredMetric, RunMetrics
 from chaosctl.user_code import is_user_file
 
@@ -79,6 +79,7 @@ def dimensions() -> dict[str, tuple[str, ...]]:
     return {name: load(name).dimensions for name in METRICS}
 
 
+@garbage_collector.paused()
 def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
     """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""
     # Imported late: `chaosctl validate` needs only the names above, and should start fast.

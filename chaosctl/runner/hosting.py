@@ -10,7 +10,7 @@ from contextlib import nullcontext
 
 import trio
 
-from chaosctl import progress
+from chaosctl import garbage_collector, progress
 from chaosctl.history.recorder import Recorder
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
@@ -28,9 +28,6 @@ from chaosctl.units import NS_PER_S
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
-GC_THRESHOLD = 100_000
-"""Allocations between two garbage collections during a run in memory. Python's default is 700."""
-
 LONG_RUN_NS = 60 * NS_PER_S
 """After a shorter simulation, a full garbage collection is not worth its time."""
 
@@ -45,6 +42,7 @@ def host_on_processes(
     from chaosctl.runtimes.processes import Processes
     from chaosctl.runtimes.supervisor import Supervisor, remove_data
 
+    garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     interrupts = Interrupts(status)
     # A service may write hundreds of megabytes, so its data is removed after the run.
     service_nodes = plan.nodes if plan.experiment.system.has_services else ()
@@ -78,6 +76,7 @@ def host_on_processes(
 
 def host_recorded_simulation(main: Main, plan: Plan, recorder: Recorder, status: RunStatus) -> None:
     """Run `main` in a simulation that is written to a folder. Ctrl-C ends it early and keeps the recording."""
+    garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     with progress.step("Simulating"):
         _host_simulation(main, plan, recorder, status, interrupts=Interrupts(status))
     if status.end_ns >= LONG_RUN_NS:
@@ -95,7 +94,7 @@ def host_simulation_in_memory(
     # Collect the garbage of the previous run now, and raise the threshold so that Python rarely collects during this
     # one. A collection is cheap between runs, when few young objects are alive. This makes searches about 10 % faster.
     gc.collect(0)
-    gc.set_threshold(GC_THRESHOLD, *gc.get_threshold()[1:])
+    garbage_collector.set_threshold(garbage_collector.SEARCH_THRESHOLD)
     _host_simulation(main, plan, recorder, status, report_points=report_points)
 
 

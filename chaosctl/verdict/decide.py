@@ -9,14 +9,12 @@ and is as expected if every check that it names in `expect.violates` has failed.
 The verdict comes with one sentence that explains it, and with a remark if a busy machine may have changed it.
 """
 
-import gc
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl import progress
+from chaosctl import garbage_collector, progress
 from chaosctl.checkers import load_check
 from chaosctl.checkers.linearizability.models import Model
 from chaosctl.errors import ExitCode
@@ -87,7 +85,7 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
 
     `model` is the data type, such as a register, for checks that need one. By default they infer it from the history.
     """
-    with _gc_paused():
+    with garbage_collector.paused():
         result = _run_check(name, recording, model)
     return with_time_advice(result, result.more_time_s)
 
@@ -103,7 +101,7 @@ def _run_checks(recording: Recording, expect: ExpectTable, check_names: Sequence
     """
     names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
     checks = {}
-    with _gc_paused():
+    with garbage_collector.paused():
         for number, name in enumerate(names, 1):
             with progress.step(f"Checking {name} ({number} of {len(names)})"):
                 checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
@@ -136,18 +134,6 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
         if busy and (recording.info.pattern or is_disturbed(recording)):
             return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
-
-
-@contextmanager
-def _gc_paused() -> Iterator[None]:
-    """Pause the garbage collector. Checks create many objects and no cycles, and it would double their time."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 # Explaining the verdict.

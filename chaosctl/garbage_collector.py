@@ -1,0 +1,32 @@
+"""Settings of Python's garbage collector, without which the cost of a run would grow faster than its length.
+
+A full collection visits every object that is alive. A long run keeps millions of them, and makes little garbage in
+reference cycles, which is all that the collector frees. So we let it run less often, and not at all during an analysis.
+"""
+
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+THRESHOLD = 10_000
+"""Allocations between two collections. Python's default is 700."""
+
+SEARCH_THRESHOLD = 100_000
+"""The same in a search, which also collects between its short runs. A long run would keep too much garbage."""
+
+
+def set_threshold(allocations: int) -> None:
+    """Collect after this many allocations from now on."""
+    gc.set_threshold(allocations, *gc.get_threshold()[1:])
+
+
+@contextmanager
+def paused() -> Iterator[None]:
+    """Do not collect in this block. Checks and metrics create many objects, and almost no cycles."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
