@@ -2,23 +2,27 @@
 
 Every pattern is simulated with 5 nodes, 100 operations per second and one crash. CPU time covers the simulation, the
 checks, the metrics and the run folder. It leaves out Python's start and the imports, which would hide growth. Memory is
-the peak of a process that runs only this pattern. The speed of a shared machine drifts, so the short run is measured
-before and after the long one, and the mean counts.
+the peak of a process that runs only this pattern.
+
+The speed of a shared machine changes by 20 % or more from one second to the next. So the long run and eight short ones
+run at the same time, and Linux lets them take turns on one CPU. Whatever slows that CPU then slows both.
 
 The size `long` goes on to 640 s, and adds an hour of Raft with its HTML page.
 """
 
 import gc
 import multiprocessing
+import os
 import resource
-import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
+from statistics import fmean
 
 from benchmarks.rows import Row, Size
 from benchmarks.simulating import simulate
@@ -39,6 +43,9 @@ CPU_RATIO_GOAL = 9
 FOLDER_GOAL_MB_PER_S = 19 / 80
 """A fifth of the 95 MB that a run of 80 s took with an uncompressed message log."""
 HOUR_GOAL_MB = 1000
+
+MAX_CPUS = 4
+"""Bounds the memory: a long run takes up to a gigabyte."""
 
 WARM_UP_S = 0.1
 CRASH_S = 2
@@ -69,35 +76,60 @@ def measure(size: Size) -> Iterator[Row]:
 def _growth(patterns: Sequence[str], short_s: float) -> Iterator[Row]:
     long_s = short_s * LENGTH_RATIO
     long_runs = []
-    with _fresh_processes() as pool:
-        for short_cpu_s, long in pool.map(partial(_run_short_and_long, short_s=short_s, long_s=long_s), patterns):
-            what = f"{long.pattern}: CPU of {long_s:g} s against {short_s:g} s"
-            yield Row(what, long.cpu_s / short_cpu_s, "times", at_most=CPU_RATIO_GOAL, note=_describe(long))
-            long_runs.append(long)
+    for short, long in _on_each_cpu(partial(_run_short_and_long, short_s=short_s), patterns):
+        what = f"{long.pattern}: CPU of {long_s:g} s against {short_s:g} s"
+        yield Row(what, long.cpu_s / short.cpu_s, "times", at_most=CPU_RATIO_GOAL, note=_describe(long))
+        long_runs.append(long)
     largest = max(long_runs, key=lambda run: run.folder_mb)
     goal_mb = FOLDER_GOAL_MB_PER_S * long_s
     yield Row(f"largest folder after {long_s:g} s", largest.folder_mb, "MB", at_most=goal_mb, note=largest.pattern)
 
 
 def _hour_of_raft() -> Row:
-    with _fresh_processes() as pool:
+    with _fresh_processes(1) as pool:
         cost = pool.submit(_run, "raft", 3600, with_html=True).result()
     return Row("raft: memory of an hour, with HTML", cost.memory_mb, "MB", at_most=HOUR_GOAL_MB, note=_describe(cost))
 
 
-def _fresh_processes() -> ProcessPoolExecutor:
+def _on_each_cpu(job: Callable[[str, int], tuple[Cost, Cost]], patterns: Sequence[str]) -> Iterator[tuple[Cost, Cost]]:
+    """Yield `job(pattern, cpu)` for each pattern. As many jobs run at once as there are CPUs, each with its own."""
+    free_cpus: SimpleQueue[int] = SimpleQueue()
+    for cpu in sorted(os.sched_getaffinity(0))[:MAX_CPUS]:
+        free_cpus.put(cpu)
+
+    def run_on_free_cpu(pattern: str) -> tuple[Cost, Cost]:
+        cpu = free_cpus.get()
+        try:
+            return job(pattern, cpu)
+        finally:
+            free_cpus.put(cpu)
+
+    with ThreadPoolExecutor(free_cpus.qsize()) as threads:
+        yield from threads.map(run_on_free_cpu, patterns)
+
+
+def _run_short_and_long(pattern: str, cpu: int, short_s: float) -> tuple[Cost, Cost]:
+    """Return the costs of a short and of a long run, measured at the same time on one CPU."""
+    with _fresh_processes(2) as pool:
+        short = pool.submit(_mean_cost, pattern, cpu, short_s, runs=LENGTH_RATIO)
+        long = pool.submit(_mean_cost, pattern, cpu, short_s * LENGTH_RATIO, runs=1)
+        return short.result(), long.result()
+
+
+def _fresh_processes(count: int) -> ProcessPoolExecutor:
     """Return a pool with a new process for each job, because a process cannot forget its peak memory."""
-    return ProcessPoolExecutor(2, multiprocessing.get_context("forkserver"), max_tasks_per_child=1)
+    return ProcessPoolExecutor(count, multiprocessing.get_context("forkserver"), max_tasks_per_child=1)
 
 
-def _run_short_and_long(pattern: str, short_s: float, long_s: float) -> tuple[float, Cost]:
-    """Return the CPU seconds of the short run, and the cost of the long one."""
+def _mean_cost(pattern: str, cpu: int, duration_s: float, runs: int) -> Cost:
+    """Bind this process to a CPU, and return the cost of a run, with the mean CPU time of several."""
+    os.sched_setaffinity(0, {cpu})
     _run(pattern, WARM_UP_S)  # The first run imports the pattern, its checks and the metrics.
-    before = _run(pattern, short_s)
-    long = _run(pattern, long_s)
-    gc.collect()  # Otherwise the next run would pay for freeing this one.
-    after = _run(pattern, short_s)
-    return (before.cpu_s + after.cpu_s) / 2, long
+    costs = []
+    for _ in range(runs):
+        gc.collect()  # Otherwise this run would pay for freeing the previous one.
+        costs.append(_run(pattern, duration_s))
+    return replace(costs[0], cpu_s=fmean(cost.cpu_s for cost in costs))
 
 
 def _run(pattern: str, duration_s: float, *, with_html: bool = False) -> Cost:
@@ -116,8 +148,7 @@ def _run(pattern: str, duration_s: float, *, with_html: bool = False) -> Cost:
 
 
 def _peak_memory_bytes() -> int:
-    unit = 1 if sys.platform == "darwin" else 1024
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
 
 
 def _describe(cost: Cost) -> str:

@@ -20,7 +20,7 @@ from benchmarks.rows import Row, Size
 
 CLIENTS = 16
 RATE = 100
-ROUNDS = {Size.TINY: 1, Size.NORMAL: 3, Size.LONG: 9}
+ROUNDS = {Size.TINY: 1, Size.NORMAL: 5, Size.LONG: 9}
 DURATIONS = {Size.TINY: "1s", Size.NORMAL: "5s", Size.LONG: "10s"}
 
 EXPERIMENT = """
