@@ -102,8 +102,9 @@ class Trigger:
 
     def why_not_fired(self) -> str:
         """Explain why the trigger has not fired, for the report."""
-        # If each request has its own count, report the one that came closest to `nth`.
-        best_count = max(self._matches_per_request.values(), default=self._match_count)
+        # If each link or request has its own count, report the one that came closest to `nth`.
+        own_counts = [*self._matches_per_link.values(), *self._matches_per_request.values()]
+        best_count = max(own_counts, default=self._match_count)
         matches = f"only {best_count}" if best_count else "none"
         reason = f"it waits for {self._describe_wanted()}, but {matches} matched"
         hint = self._seen_labels.hint(self.when.message)

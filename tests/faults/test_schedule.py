@@ -172,6 +172,13 @@ def test_unfired_trigger_is_reported_with_its_count() -> None:
     assert run.end().row("never").why == 'it waits for "accept" message number 3 from n1, but only 1 matched'
 
 
+def test_unfired_trigger_with_a_count_per_link_reports_the_highest() -> None:
+    run = FakeRun({**PAUSE, "when": {**THIRD_ACCEPT, "to": "all"}})
+    for dest in ("n2", "n2", "n3", "n3"):
+        run.send("n1", dest)
+    assert run.end().row("never").why.endswith("but only 2 matched")
+
+
 # Waiting for a target.
 
 
