@@ -9,6 +9,7 @@ g, h and i for one consumer, in this order, and the consumer processed only h. T
 """
 
 from collections import defaultdict
+from collections.abc import Container
 from typing import NamedTuple
 
 import msgspec
@@ -67,7 +68,7 @@ def acknowledged_messages(recording: Recording) -> list[AcknowledgedMessage]:
         return []
 
     processed_ns = _processing_times(recording)
-    withdrawn_ns = _withdrawal_times(recording)
+    withdrawn_ns = _withdrawal_times(recording, acknowledgements)
     held_messages = _messages_held_by_broker(recording)
 
     messages = []
@@ -129,11 +130,15 @@ def _processing_times(recording: Recording) -> dict[_MessageAtNode, int]:
     return first_ns
 
 
-def _withdrawal_times(recording: Recording) -> dict[str, int]:
-    """Return when any node first aborted each transaction, by its `gid`. Its message has the same ID."""
+def _withdrawal_times(recording: Recording, deliveries: Container[_MessageAtNode]) -> dict[str, int]:
+    """Return when each transaction first aborted, by its `gid`. Its message has the same ID.
+
+    An abort by the message's consumer does not count: the broker must then deliver the message again.
+    """
     first_ns: dict[str, int] = {}
     for abort in events_of(recording, Aborted):
-        first_ns.setdefault(abort.gid, abort.time)
+        if _MessageAtNode(abort.gid, abort.node) not in deliveries:
+            first_ns.setdefault(abort.gid, abort.time)
     return first_ns
 
 

@@ -30,6 +30,8 @@ G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
         (f"{ACKED_G}; n2 refused gid=g", "pass"),  # Delivered, and refused.
         (G_SKIPPED, "fail"),  # The later one was delivered.
         (f"{G_SKIPPED}; n1 committed gid=g", "fail"),  # At its producer, not at its consumer.
+        (f"{G_SKIPPED}; n3 aborted gid=g", "pass"),  # Its producer withdrew it.
+        (f"{G_SKIPPED}; n2 aborted gid=g", "fail"),  # Its consumer rolled back, and never got it again.
         (f"{G_SKIPPED}; n2 committed gid=g/again1", "fail"),  # Lost, although reconciliation resent it.
         (f"{G_SKIPPED}; n2 committed gid=g/again1; n2 absorbed gid=g message=g", "pass"),  # Late, and not lost.
         # Only the resent copy arrived:
