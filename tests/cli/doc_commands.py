@@ -139,7 +139,7 @@ def fast_version(words: list[str]) -> list[str]:
         return ["validate", *arguments] if needs_processes else ["run", "--simulate", *arguments]
     if name == "compare" and _experiment_contains(arguments[0], SERVICE_HEADER):
         # Several runs of servers take minutes. `--vary KEY=A,B` becomes `--set KEY=A`.
-        first_values = [word.partition(",")[0] for word in arguments]
+        first_values = [word.partition(",")[0] for word in _without_option(arguments, "--seeds")]
         return ["validate", *("--set" if word == "--vary" else word for word in first_values)]
     if name == "test":
         return ["test", "--print", *arguments]
@@ -156,14 +156,20 @@ def _shorten_search(words: list[str]) -> list[str]:
         return words
 
     option, limit = limits[name]
-    if option in arguments:
-        position = arguments.index(option)
-        del arguments[position : position + 2]  # The option and its value.
+    arguments = _without_option(arguments, option)
     for position, word in enumerate(arguments):
         if word == "--vary":  # Two values are enough for a comparison.
             values = arguments[position + 1].split(",")
             arguments[position + 1] = ",".join(values[:2])
     return [name, option, limit, *arguments]
+
+
+def _without_option(arguments: list[str], option: str) -> list[str]:
+    """Return the arguments without an option and its value."""
+    if option not in arguments:
+        return arguments
+    position = arguments.index(option)
+    return arguments[:position] + arguments[position + 2 :]
 
 
 def _is_application(word: str) -> bool:

@@ -42,7 +42,7 @@ PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
 IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
-"""Marks for running a page's commands as written. Comparing three settings of RabbitMQ alone can take half an hour."""
+"""Marks for running a page's commands as written. The comparisons of real servers can take more than 15 minutes."""
 FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
 HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
