@@ -151,12 +151,16 @@ def _availability_by_phase(run: StoredRun) -> str:
     """Describe availability by phase, or by side if there was a partition. Return "" if there is only one value."""
     majority = _availability_text(run, "majority side", phase="faults", side="majority")
     minority = _availability_text(run, "minority side", phase="faults", side="minority")
+    during_faults = _availability_text(run, "during faults", phase="faults")
     if majority and minority:
-        return f"during faults: {majority}, {minority}"
+        if all(row.groups for row in run.recording.faults if row.phase == "applied"):
+            return f"during faults: {majority}, {minority}"
+        # Sides exist only in partitions. Alone, they would hide what the other faults did.
+        return f"{during_faults}; in partitions: {majority}, {minority}"
 
     phases = [
         _availability_text(run, "before", phase="before"),
-        _availability_text(run, "during faults", phase="faults"),
+        during_faults,
         _availability_text(run, "after", phase="after"),
     ]
     measured = [text for text in phases if text]

@@ -61,6 +61,13 @@ def test_unavailable_side_is_named(store):
     assert story.narrative.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
 
 
+def test_sides_do_not_hide_other_faults(store):
+    """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
+    builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
+    notes = {metric.name: metric.note for metric in story_of(store(builder, PASS)).metrics}
+    assert notes["availability"].startswith("during faults 66.6 %; in partitions: majority side 100 %, minority side 0")
+
+
 def test_each_side_has_a_timeline_row(store):
     run = store(run_with_isolated_node(), PASS)
     rows = {row.label.strip(): row.signs for row in timeline(run, 100, UNICODE)}
