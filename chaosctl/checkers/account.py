@@ -74,9 +74,8 @@ class AcknowledgedCopied:
             while saves and saves[0].time <= call.last.time:
                 save = saves.popleft()
                 saved_counts[save.ballot][save.node] = save.count
-            replicas = _count_replicas(saved_counts, _place(call))
-            if replicas < required:
-                nodes = count_text(replicas, "node")
+            if all(replicas < required for replicas in _replicas_by_ballot(saved_counts, _place(call))):
+                nodes = count_text(max(_replicas_by_ballot(saved_counts, _place(call)), default=0), "node")
                 why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had saved it."
                 return violated(why, _acknowledgement_evidence(call))
         return passed("Enough nodes had saved every acknowledged entry.", acknowledged=len(acknowledged))
@@ -213,16 +212,13 @@ def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
     return []
 
 
-def _count_replicas(saved_counts: _SavedCounts, place: int) -> int:
-    """Return the most nodes that have saved the entry at `place` under the same ballot.
+def _replicas_by_ballot(saved_counts: _SavedCounts, place: int) -> Iterator[int]:
+    """Yield how many nodes have saved the entry at `place` under each ballot. The newest, which is likeliest, is first.
 
     Saves under different ballots do not add up, because two leaders may have put different entries at that place.
     """
-    most_replicas = 0
-    for count_by_node in saved_counts.values():
-        replicas = sum(saved_count >= place for saved_count in count_by_node.values())
-        most_replicas = max(most_replicas, replicas)
-    return most_replicas
+    for count_by_node in reversed(saved_counts.values()):
+        yield sum(saved_count >= place for saved_count in count_by_node.values())
 
 
 def _required_replicas(recording: Recording) -> int:

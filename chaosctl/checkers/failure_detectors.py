@@ -77,7 +77,7 @@ class EventualAccuracy:
         end_ns = recording.info.end_ns
         window = (end_ns - max(1, final_window_ns(recording)), end_ns)
         for watch in watches:
-            ran_throughout = watch.both_running(window) == [window]
+            ran_throughout = watch.both_running([window]) == [window]
             suspected_throughout = intersect_spans(watch.suspecting, [window]) == [window]
             if ran_throughout and suspected_throughout:
                 return _report_lasting_suspicion(watch, end_ns)

@@ -98,24 +98,38 @@ class LeaderCompleteness:
 
 def _find_leader_without_entry(recording: Recording) -> CheckResult | None:
     """Find a leader whose log lacks an entry that was committed in an earlier term."""
-    # An entry is created in `commit.term`, and known to be committed in the term `commit.by`, which may be later.
-    # The earliest such term is the strictest, because the leaders of all terms after it must have the entry.
+    commit_groups = _earliest_commits_by_terms(recording)
+    for leader in events_of(recording, LeadsWith):
+        for (term, committed_in), commits in commit_groups.items():
+            # A long run has many leaders and very many entries, so we compare a whole group at once.
+            if committed_in >= leader.term or leader.has_run(term, commits[0].index, commits[-1].index):
+                continue
+            if commit := next((commit for commit in commits if leader.term_at(commit.index) != term), None):
+                return violated(
+                    f"{leader.node} leads term {leader.term} without entry {commit.index} of term {term}, "
+                    "which was committed.",
+                    event_evidence(commit, f"knew that entry {commit.index} was committed"),
+                    event_evidence(leader, f"became leader with a log of {leader.last} entries, without this one"),
+                )
+    return None
+
+
+def _earliest_commits_by_terms(recording: Recording) -> dict[tuple[int, int], list[EntryCommitted]]:
+    """Return one commit of each entry, grouped by (`term`, `by`) and sorted by index.
+
+    An entry is created in `commit.term`, and known to be committed in the term `commit.by`, which may be later.
+    The earliest such term is the strictest, because the leaders of all terms after it must have the entry.
+    """
     earliest_commits: dict[tuple[int, int], EntryCommitted] = {}
     for commit in iter_events(recording, EntryCommitted):
         entry = (commit.index, commit.term)
         if entry not in earliest_commits or commit.by < earliest_commits[entry].by:
             earliest_commits[entry] = commit
 
-    for leader in events_of(recording, LeadsWith):
-        for (index, term), commit in earliest_commits.items():
-            if commit.by < leader.term and leader.term_at(index) != term:
-                return violated(
-                    f"{leader.node} leads term {leader.term} without entry {index} of term {term}, "
-                    "which was committed.",
-                    event_evidence(commit, f"knew that entry {index} was committed"),
-                    event_evidence(leader, f"became leader with a log of {leader.last} entries, without this one"),
-                )
-    return None
+    groups: dict[tuple[int, int], list[EntryCommitted]] = {}
+    for commit in sorted(earliest_commits.values(), key=lambda commit: commit.index):
+        groups.setdefault((commit.term, commit.by), []).append(commit)
+    return groups
 
 
 def _find_premature_commit(recording: Recording, quorum: int) -> CheckResult | None:

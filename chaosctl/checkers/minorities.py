@@ -7,8 +7,8 @@ A system that chooses consistency must stop serving there, because the other sid
 If leaders hold leases, the check allows the minority to serve until a lease from before the partition has expired.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from itertools import product
 from typing import ClassVar, NamedTuple
 
 from msgspec.structs import replace
@@ -32,9 +32,10 @@ class MinoritySilent:
 
     def judge(self, recording: Recording) -> CheckResult:
         sides = list(_minority_sides(recording))
+        calls = sorted(calls_of(recording), key=_sent_ns)
         request_count = 0
-        for call, side in product(calls_of(recording), sides):
-            if side.received(call):
+        for side in sides:
+            for call in side.received(calls):
                 request_count += 1
                 # An answer after the partition has ended is fine: the node could reach a majority again.
                 if call.outcome == "ok" and call.last.time < side.end_ns:
@@ -58,9 +59,15 @@ class _Minority(NamedTuple):
     fault_occurrence: int
     """Identifies the partition among the faults of the run, so that the evidence can cite it."""
 
-    def received(self, call: Call) -> bool:
-        """Return whether a call began in this time, and its client did not retry it on the other side."""
-        return self.start_ns < call.invoked.time < self.end_ns and call.nodes <= self.nodes
+    def received(self, calls: list[Call]) -> list[Call]:
+        """Return those of the sorted calls that began in this time, and were not retried on the other side."""
+        first = bisect_right(calls, self.start_ns, key=_sent_ns)
+        stop = bisect_left(calls, self.end_ns, key=_sent_ns)
+        return [call for call in calls[first:stop] if call.nodes <= self.nodes]
+
+
+def _sent_ns(call: Call) -> int:
+    return call.invoked.time
 
 
 def _minority_sides(recording: Recording) -> Iterator[_Minority]:

@@ -11,6 +11,7 @@ For example, a leader answers before its successor knows the result:
     epoch 2    n2 counts run B of task 7                   violates `one-effect-a-task`
 """
 
+from bisect import bisect_left
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
 from operator import attrgetter
@@ -154,12 +155,17 @@ class RecoveryPoint:
     def judge(self, recording: Recording) -> CheckResult:
         answers = sorted((call.last for call in successful_calls(recording, "task")), key=attrgetter("time"))
         leaders = events_of(recording, Serving)
+        first_answers: dict[int, Operation] = {}  # By task.
+        for answer in answers:
+            first_answers.setdefault(int(answer.value["task"]), answer)
+        answered_ns = [answer.time for answer in first_answers.values()]
+
         for leader in leaders:
-            earlier = [answer for answer in answers if answer.time < leader.time]
-            answered_count = len({int(answer.value["task"]) for answer in earlier})
+            answered_count = bisect_left(answered_ns, leader.time)
             if leader.done >= answered_count:
                 continue
 
+            earlier = [answer for answer in answers if answer.time < leader.time]
             finding = _report_forgotten_tasks(leader, earlier[-1], answered_count)
 
             # The time of an event is when the runner read it. On a busy machine, that may be after answers that really

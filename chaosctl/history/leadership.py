@@ -122,6 +122,7 @@ def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:
 
 def leader_counts_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[LeaderCount]:
     """Split an interval at every change of leaders, and count the leaders in each part."""
+    terms = [term for term in terms if term.start_ns <= end_ns and start_ns <= term.end_ns]
     edges = {start_ns, end_ns}
     for term in terms:
         edges.update(time for time in (term.start_ns, term.end_ns) if start_ns < time < end_ns)

@@ -11,9 +11,10 @@ A partition has sides if it splits the nodes into two or more groups. A side wit
 majority, and every other side is a minority.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
 from itertools import pairwise
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Final, Literal
 
 import msgspec
@@ -67,6 +68,9 @@ class Phases(msgspec.Struct, frozen=True):
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
     sides: tuple[Side, ...]
+    """In the order of their start."""
+    sides_by_node: dict[str, list[Side]]
+    """The sides that a node was on, one after another."""
     are_nodes_peers: bool
     """False for an application. Its nodes are different services, so a majority of them means nothing."""
 
@@ -76,13 +80,15 @@ class Phases(msgspec.Struct, frozen=True):
         end_ns = end_of_run_ns(recording)
         faults = fault_periods(recording, end_ns)
         partitions = [fault for fault in faults if len(fault.row.groups) > 1]
+        sides = _sides_of(recording.info.nodes, partitions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
         return cls(
             duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
             end_ns=end_ns,
             faults=tuple(faults),
             fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
-            sides=tuple(_sides_of(recording.info.nodes, partitions)),
+            sides=tuple(sides),
+            sides_by_node={node: [side for side in sides if node in side.nodes] for node in recording.info.nodes},
             are_nodes_peers=recording.info.workload != "application",
         )
 
@@ -128,10 +134,12 @@ class Phases(msgspec.Struct, frozen=True):
 
     def side_at(self, node: str, time_ns: int) -> SideName | None:
         """Return the side of a node, or None if no partition had sides at that time."""
-        for side in self.sides:
-            if side.start_ns <= time_ns < side.end_ns and node in side.nodes:
-                return side.name
-        return None
+        sides = self.sides_by_node.get(node, [])
+        started_count = bisect_right(sides, time_ns, key=attrgetter("start_ns"))
+        if not started_count:
+            return None
+        latest = sides[started_count - 1]
+        return latest.name if time_ns < latest.end_ns else None
 
 
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
@@ -165,14 +173,17 @@ def _sides_of(nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Sid
     `a | b c d` together give the sides `a`, `b` and `c d`.
     """
     edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
+    partitions_by_span: defaultdict[Span, list[FaultPeriod]] = defaultdict(list)
+    for fault in partitions:
+        own_edges = edges[bisect_left(edges, fault.start_ns) : bisect_right(edges, fault.end_ns)]
+        for span in pairwise(own_edges):
+            partitions_by_span[span].append(fault)
+
     spans_by_group: dict[frozenset[str], list[Span]] = {}
-    for start_ns, end_ns in pairwise(edges):
-        active_partitions = [fault for fault in partitions if fault.start_ns <= start_ns and end_ns <= fault.end_ns]
-        if not active_partitions:
-            continue
+    for span, active_partitions in partitions_by_span.items():
         for node in nodes:
             group = _reachable_nodes(node, nodes, active_partitions)
-            spans_by_group.setdefault(group, []).append((start_ns, end_ns))
+            spans_by_group.setdefault(group, []).append(span)
 
     sides = []
     for group, group_spans in spans_by_group.items():

@@ -5,8 +5,9 @@ others                  [--------)
 intersect_spans         [--)   [-)
 """
 
-from collections.abc import Iterable
-from itertools import product
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
+from operator import itemgetter
 
 Span = tuple[int, int]
 """Start and end in nanoseconds of the run. The end is not included."""
@@ -27,13 +28,26 @@ def merge_spans(spans: Iterable[Span]) -> list[Span]:
 
 def intersect_spans(spans: Iterable[Span], others: Iterable[Span]) -> list[Span]:
     """Return the sorted intersection of two lists of disjoint spans."""
-    intersection = []
-    for (start_ns, end_ns), (other_start_ns, other_end_ns) in product(spans, others):
-        latest_start_ns = max(start_ns, other_start_ns)
-        earliest_end_ns = min(end_ns, other_end_ns)
-        if latest_start_ns < earliest_end_ns:
-            intersection.append((latest_start_ns, earliest_end_ns))
-    return sorted(intersection)
+    sorted_others = sorted(others)
+    return sorted(part for span in spans for part in clip_span(span, sorted_others))
+
+
+def clip_span(span: Span, within: Sequence[Span]) -> list[Span]:
+    """Return the parts of a span that lie within sorted, disjoint spans. No part is empty."""
+    start_ns, end_ns = span
+    parts = [(max(start_ns, from_ns), min(end_ns, until_ns)) for from_ns, until_ns in overlapping_spans(within, span)]
+    return [(from_ns, until_ns) for from_ns, until_ns in parts if from_ns < until_ns]
+
+
+def overlapping_spans(spans: Sequence[Span], other: Span) -> Sequence[Span]:
+    """Return those of the sorted, disjoint spans that overlap another one.
+
+    This is a binary search: a long run has thousands of faults, and callers ask once for each operation.
+    """
+    start_ns, end_ns = other
+    first = bisect_right(spans, start_ns, key=itemgetter(1))
+    stop = bisect_left(spans, end_ns, key=itemgetter(0))
+    return spans[first:stop]
 
 
 def total_length_ns(spans: Iterable[Span]) -> int:

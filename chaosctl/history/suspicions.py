@@ -36,9 +36,9 @@ class Watch(msgspec.Struct, frozen=True):
     down: list[Span]
     """When the watched node had no process."""
 
-    def both_running(self, within: Span) -> list[Span]:
-        """Return the parts of an interval in which a suspicion would be wrong."""
-        return intersect_spans(intersect_spans(self.watching, self.running), [within])
+    def both_running(self, within: list[Span]) -> list[Span]:
+        """Return the parts of these spans in which a suspicion would be wrong."""
+        return intersect_spans(intersect_spans(self.watching, self.running), within)
 
 
 def watches_of(recording: Recording) -> list[Watch]:

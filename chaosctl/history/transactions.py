@@ -151,6 +151,7 @@ def branches_of(recording: Recording) -> list[Branch]:
     return [branch for transaction in transactions_of(recording).values() for branch in transaction.branches.values()]
 
 
+@cached_per_recording
 def settled_by_ns(recording: Recording) -> int:
     """Return the cutoff time: work from before it must be finished when the run ends, and later work need not be.
 

@@ -18,6 +18,7 @@ from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL, PhaseName
 from chaosctl.history.recording import Recording
+from chaosctl.history.spans import overlapping_spans
 from chaosctl.history.visibility import visibility_of
 from chaosctl.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
 from chaosctl.metrics.metric import (
@@ -121,8 +122,8 @@ def _clip_to_phase(phase: PhaseName, lags: list[Interval], observed: Observed) -
         return []
     longest_parts = []
     for lag in lags:
-        parts = [lag.within(*span) for span in spans]
-        longest_parts.append(max(parts, key=lambda part: part.seconds))
+        parts = [lag.within(*span) for span in overlapping_spans(spans, (lag.start_ns, lag.end_ns))]
+        longest_parts.append(max(parts, key=lambda part: part.seconds, default=Interval(0, 0)))
     return longest_parts
 
 

@@ -4,7 +4,9 @@ A *term* is the time in which one node considered itself the leader (`history/le
 a leader that is partitioned off does not learn at once that the others have elected a new one.
 """
 
+from bisect import bisect_right
 from dataclasses import replace
+from operator import attrgetter
 from typing import ClassVar, NotRequired, TypedDict
 
 from chaosctl.experiment.metric_needs import Feature, MetricNeed
@@ -137,9 +139,9 @@ def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:
     That is the next partition, the next fault that starts under a single leader, or the end of the run. Another
     fault that starts under two leaders or none does not count, because the nodes are still recovering from this one.
     """
-    until_ns = observed.phases.end_ns
-    for fault in observed.phases.faults:
+    faults = observed.phases.faults
+    for fault in faults[bisect_right(faults, healed_ns, key=attrgetter("start_ns")) :]:
         leader_count = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
-        if fault.start_ns > healed_ns and (fault.row.cuts or leader_count == 1):
-            until_ns = min(until_ns, fault.start_ns)
-    return until_ns
+        if fault.row.cuts or leader_count == 1:
+            return min(fault.start_ns, observed.phases.end_ns)
+    return observed.phases.end_ns

@@ -21,7 +21,7 @@ from chaosctl.history.leadership import LeaderTerm, leader_at
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import FaultPeriod
 from chaosctl.history.records import FaultRow
-from chaosctl.history.spans import intersect_spans
+from chaosctl.history.spans import clip_span
 from chaosctl.history.suspicions import watches_of
 from chaosctl.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
 from chaosctl.units import NS_PER_S
@@ -175,7 +175,7 @@ def _crash_detections(observed: Observed) -> Iterator[Interval]:
     """Yield how long each failure detector took for each crash, except where the node restarted first."""
     for watch in watches_of(observed.recording):
         # A monitor that was itself down for a part of the time had no fair chance to detect the crash.
-        fully_watched = [span for span in watch.down if intersect_spans([span], watch.watching) == [span]]
+        fully_watched = [span for span in watch.down if clip_span(span, watch.watching) == [span]]
         for down_ns, up_ns in fully_watched:
             # Only the suspicion that lasts until the restart counts. An earlier one was withdrawn.
             since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)

@@ -8,7 +8,6 @@ that runs is a *mistake*, even if that node is paused or partitioned off.
 """
 
 from collections.abc import Iterator
-from itertools import product
 from typing import ClassVar, NamedTuple
 
 from chaosctl.experiment.metric_needs import AnyOf, Feature, MetricNeed
@@ -74,11 +73,11 @@ def _totals_by_phase(observed: Observed) -> Iterator[_PhaseTotals]:
         watched_ns = 0
         wrong_ns = 0
         mistakes = 0
-        for watch, phase_span in product(watches, observed.phases.spans(phase)):
-            running_spans = watch.both_running(phase_span)
+        for watch in watches:
+            running_spans = watch.both_running(observed.phases.spans(phase))
             watched_ns += total_length_ns(running_spans)
             wrong_ns += total_length_ns(intersect_spans(watch.suspecting, running_spans))
-            for start_ns, end_ns in running_spans:
-                mistakes += sum(start_ns <= since_ns < end_ns for since_ns, _ in watch.suspecting)
+            beginnings = [(since_ns, since_ns + 1) for since_ns, _ in watch.suspecting]
+            mistakes += len(intersect_spans(beginnings, running_spans))
         if watched_ns:
             yield _PhaseTotals(phase, watched_ns, wrong_ns, mistakes)

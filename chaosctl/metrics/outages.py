@@ -13,14 +13,14 @@ slow one. A *slice* selects operations by phase, side, kind and node. `demand.py
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import product
+from operator import attrgetter
 from typing import ClassVar, NamedTuple
 
 from chaosctl.experiment.metric_needs import Feature, MetricNeed
 from chaosctl.history.calls import Call
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL, BEFORE, Phases, Side
-from chaosctl.history.spans import Span
+from chaosctl.history.spans import Span, clip_span, overlapping_spans
 from chaosctl.metrics.demand import Demand, Slice, demand_of
 from chaosctl.metrics.metric import Dimension, Direction, Observed
 from chaosctl.units import NS_PER_S
@@ -45,7 +45,8 @@ class LongestUnavailability:
         for selection, samples in demand.by_slice.items():
             spans = outages[selection._replace(phase=ALL)]
             if selection.phase != ALL:
-                spans = _clip(spans, demand.phases.spans(selection.phase))
+                phase_spans = demand.phases.spans(selection.phase)
+                spans = [part for outage in spans for part in clip_span(outage, phase_spans)]
             start_ns, end_ns = max(spans, key=lambda span: span[1] - span[0], default=(0, 0))
 
             value = selection.measured_value((end_ns - start_ns) / NS_PER_S, samples=len(samples))
@@ -123,7 +124,7 @@ def _outages_by_side(demand: Demand, calls: Sequence[Call]) -> Iterator[tuple[Si
     for side in demand.phases.sides:
         if side.nodes not in outages_by_nodes:
             side_calls = [call for call in calls if call.invoked.node in side.nodes]
-            outages_by_nodes[side.nodes] = _find_outages(demand, side_calls)
+            outages_by_nodes[side.nodes] = sorted(_find_outages(demand, side_calls))
         yield side, _outages_caused_by(side, outages_by_nodes[side.nodes], demand.phases)
 
 
@@ -159,18 +160,21 @@ def _find_outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
 
 
 def _outages_caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
-    """Select from the outages of a side's nodes those that belong to its partition.
+    """Select from the sorted outages of a side's nodes those that belong to its partition.
 
     An outage that began during the partition counts even after the partition heals, until the next partition starts.
     Of an earlier outage, only the part during the partition counts. The result may overlap: only its longest is used.
     """
-    next_partition_ns = min(
-        (other.start_ns for other in phases.sides if other.start_ns >= side.end_ns), default=phases.end_ns
-    )
+    next_side = bisect_left(phases.sides, side.end_ns, key=attrgetter("start_ns"))
+    next_partition_ns = phases.sides[next_side].start_ns if next_side < len(phases.sides) else phases.end_ns
+
+    partition = (side.start_ns, side.end_ns)
     begun_in_partition = [
-        (start, min(end, next_partition_ns)) for start, end in outages if side.start_ns <= start < side.end_ns
+        (start_ns, min(end_ns, next_partition_ns))
+        for start_ns, end_ns in overlapping_spans(outages, partition)
+        if start_ns >= side.start_ns
     ]
-    return begun_in_partition + _clip(outages, [(side.start_ns, side.end_ns)])
+    return begun_in_partition + clip_span(partition, outages)
 
 
 # Recoveries.
@@ -213,14 +217,3 @@ def _group_by_operation_and_node(calls: Iterable[Call]) -> dict[tuple[str, str],
     for call in calls:
         groups.setdefault((call.invoked.f, call.invoked.node), []).append(call)
     return groups
-
-
-def _clip(outages: Iterable[Span], spans: Sequence[Span]) -> list[Span]:
-    """Return the parts of the outages that lie within the spans, in the order of the outages."""
-    parts = []
-    for (outage_start_ns, outage_end_ns), (span_start_ns, span_end_ns) in product(outages, spans):
-        start_ns = max(outage_start_ns, span_start_ns)
-        end_ns = min(outage_end_ns, span_end_ns)
-        if start_ns < end_ns:
-            parts.append((start_ns, end_ns))
-    return parts

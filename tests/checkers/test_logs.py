@@ -65,6 +65,24 @@ def test_leader_has_committed_entries(committed, log, verdict):
 
 
 @pytest.mark.parametrize(
+    ("log", "missing_index"),
+    [
+        ("last=3 terms=[[1,1]]", None),
+        ("last=3 terms=[[1,1],[2,1]]", None),  # One term, reported as two runs.
+        ("last=3 terms=[[2,1]]", 1),
+        ("last=3 terms=[[1,1],[2,2],[3,1]]", 2),
+        ("last=2 terms=[[1,1]]", 3),
+    ],
+)
+def test_leader_has_each_entry_of_a_term(log, missing_index):
+    commits = "; ".join(f"n1 committed index={index} term=1 by=1" for index in (1, 2, 3))
+    run = RecordingBuilder(f"{commits}; n2 became_leader term=3; n2 leads_with term=3 {log}")
+    result = run.check("leader-completeness")
+    assert result.valid == ("fail" if missing_index else "pass")
+    assert not missing_index or f"without entry {missing_index} " in result.why
+
+
+@pytest.mark.parametrize(
     ("copies", "verdict"),
     [
         ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=3 before=1 command=x", "pass"),

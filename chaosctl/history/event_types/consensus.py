@@ -6,6 +6,8 @@ A protocol that chooses only one value may omit `slot`. A *term* is the period o
 Each class reads the recorded events that have its name in snake case, or its `tag`.
 """
 
+from bisect import bisect_right
+from operator import itemgetter
 from typing import Any
 
 from chaosctl.history.event_types import RecordedEvent
@@ -129,7 +131,16 @@ class LeadsWith(RecordedEvent):
         """Return the term of an entry, None if the log is too short, and 0 for an index before the first run."""
         if index > self.last:
             return None
-        for first_index, term in reversed(self.terms):
-            if first_index <= index:
-                return term
-        return 0
+        started_runs = self._count_runs_up_to(index)
+        if not started_runs:
+            return 0
+        _first_index, term = self.terms[started_runs - 1]
+        return term
+
+    def has_run(self, term: int, first_index: int, last_index: int) -> bool:
+        """Return whether these entries and all between them belong to one run of this term."""
+        is_one_run = self._count_runs_up_to(first_index) == self._count_runs_up_to(last_index)
+        return is_one_run and self.term_at(last_index) == term
+
+    def _count_runs_up_to(self, index: int) -> int:
+        return bisect_right(self.terms, index, key=itemgetter(0))
