@@ -20,8 +20,8 @@ from chaosctl.experiment.fault_order import start_times
 from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.experiment.values import Range, duration_text, toml_assignments
 
-MAX_REPETITIONS = 500
-"""More repetitions of a fault are not drawn: they would fill every column anyway."""
+MAX_REPETITIONS = 50_000
+"""Later repetitions of a fault are not drawn. This is enough for an hour with ten faults a second."""
 
 MIN_WIDTH_CHARS = 40
 

@@ -89,3 +89,14 @@ def test_an_experiment_without_faults_says_so(catalogue):
 def test_a_terminal_without_unicode_gets_ascii(encoding, catalogue):
     drawing = draw_schedule(load(SCHEDULE, catalogue), glyphs=glyphs_for(encoding))
     assert drawing.isascii()
+
+
+def test_repeated_fault_is_drawn_to_the_end_of_a_long_run(catalogue):
+    text = """
+    name = "long"
+    duration = "1h"
+    system = { pattern = "toy-election", nodes = 3 }
+    faults = [{ kind = "crash", target = "n1", at = "0s", every = "5s", duration = "1s" }]
+    """
+    drawing = draw_schedule(load(text, catalogue), width=80, glyphs=ASCII)
+    assert any(line.startswith("crash") and line.endswith("#") and len(line) >= 79 for line in drawing.splitlines())
