@@ -532,6 +532,7 @@ class Replica(Voter):
         self.match_index: dict[str, int] = {}
         self.reads: list[tuple[int, AskSlot]] = []  # Each with the round of heartbeats that it waits for.
         self.announced_leader: str | None = None  # What `tell_store` sent last.
+        self.announcement_count = 0
         # Nodes that have a store but no voter. They get committed commands from the leader.
         self.learners = [node for node in self.placement["store"] if node not in self.placement["voter"]]
         await super().start()
@@ -772,9 +773,9 @@ class Replica(Voter):
         """Tell the store on this node who leads: it sends commands there."""
         leader = self.leader
         if self.announced_leader != leader and self.node_id in self.placement["store"]:
-            await self.send(self.node_id, LeaderIs(leader=leader or "", last=0))
-            # Note it after the send. If this task stalled, its message may have replaced a newer one at the store, and
-            # the next heartbeat must then announce the current leader again.
+            self.announcement_count += 1
+            await self.send(self.node_id, LeaderIs(leader=leader or "", last=0, number=self.announcement_count))
+            # Note it after the send. While this task stalls, the next heartbeat must announce the leader in its place.
             self.announced_leader = leader
 
 

@@ -76,10 +76,13 @@ class LeaderIs(Message):
     """The proposer or voter on a node tells the store there who leads.
 
     `leader` is empty if none is known. `last`: the log has at least this slot.
+
+    A sender that does not repeat this message counts `number` up, because the store may handle two in either order.
     """
 
     leader: str
     last: int
+    number: int = 0
 
 
 class Submit(Message):
@@ -246,6 +249,7 @@ class LogStore(Role[LogStoreOptions]):
         self.chosen = {int(key.removeprefix("chosen/")): command for key, command in saved.items()}
         self.machine = Machine(self.store.get("snapshot", Snapshot, EMPTY_SNAPSHOT))
         self.leader = ""
+        self.announcement_number = 0  # Of the newest `LeaderIs`.
         self.snapshot_slot = self.machine.slot
         self.waiting: dict[RequestId, Message] = {}
         await self.apply_chosen()
@@ -292,6 +296,9 @@ class LogStore(Role[LogStoreOptions]):
 
     async def on_leader_is(self, message: LeaderIs) -> None:
         """Remember who leads, and ask for commands that this store has missed."""
+        if message.number < self.announcement_number:
+            return
+        self.announcement_number = message.number
         self.leader = message.leader
         if not self.leader or self.machine.slot >= message.last:
             return

@@ -16,11 +16,13 @@ from chaosctl.patterns.raft import (
     HeartbeatAck,
     PreVote,
     RaftOptions,
+    Replica,
     RequestPreVote,
     RequestVote,
     Vote,
     Voter,
 )
+from chaosctl.patterns.state_machine import LeaderIs
 from chaosctl.units import to_ns
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages, stall_at, with_faults
@@ -288,3 +290,18 @@ def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate
     checked = simulate("raft-election/deaf-leader", seed=2)
     assert unchecked.metric("elections") == 1
     assert checked.metric("elections") == 2
+
+
+def test_store_follows_the_newest_announcement_in_any_order(simulate, monkeypatch):
+    """Two announcements that arrive together may be handled in either order. Here the oldest always comes last."""
+    oldest_by_node = {}
+    send = Replica.send
+
+    async def send_and_repeat_oldest(self, dest, body):
+        await send(self, dest, body)
+        if isinstance(body, LeaderIs):
+            await self.sleep(0.001)
+            await send(self, dest, oldest_by_node.setdefault(dest, body))
+
+    monkeypatch.setattr(Replica, "send", send_and_repeat_oldest)
+    assert simulate("raft/stalled-announcement").verdict == "pass"
