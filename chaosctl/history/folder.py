@@ -11,6 +11,9 @@
 
 `run_lookup.py` finds a run in this layout, and `stored_run.py` reads a whole one.
 
+Several commands may use one folder at the same time. Each run has a folder of its own, and a file that they share is
+replaced whole, so the last writer wins.
+
 Results are untrusted, because they may come from another machine. The only link that chaosctl follows is `latest`, and
 only to a sibling folder. Functions that read raise BadInput for a damaged folder. Those that write raise RunError.
 """
@@ -19,6 +22,7 @@ import json
 import os
 import re
 import stat
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -117,14 +121,15 @@ def _point_latest_at(folder: Path) -> None:
 
 def _write_atomically(path: Path, data: bytes) -> None:
     """Write a temporary file and rename it, so that a reader never sees half of the content."""
-    temporary = path.with_name(f".{path.name}.half")
+    temporary = path.with_name(f".{os.urandom(8).hex()}.half")  # Another command may be writing the same path.
     try:
-        temporary.unlink(missing_ok=True)
         # A planted link must not redirect the write. Mode "x" refuses a link, and `replace` overwrites the link itself.
         with temporary.open("xb") as file:
             file.write(data)
         temporary.replace(path)
     except OSError as error:
+        with suppress(OSError):
+            temporary.unlink()
         raise cannot_write(path, error) from error
 
 

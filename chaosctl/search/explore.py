@@ -238,7 +238,7 @@ def write_files(exploration: Exploration, results_folder: Path) -> dict[Schedule
     folder = safe_join(results_folder, safe_name(exploration.experiment.name), "explore")
     folder.mkdir(parents=True, exist_ok=True)
     for old_file in folder.glob("[0-9][0-9][0-9]-*.toml"):
-        old_file.unlink()
+        old_file.unlink(missing_ok=True)  # A parallel search may have been faster.
 
     files = {}
     for number, counterexample in enumerate(exploration.counterexamples[:MAX_COUNTEREXAMPLE_FILES], 1):

@@ -1,23 +1,22 @@
 """seeds.jsonl: the result of each seed of a sweep, appended as it arrives so that the sweep can be resumed.
 
-A sweep runs one experiment with many seeds. The first line of the file has everything else that the results depend on:
-the experiment, a digest of chaosctl's code, and whether each seed draws its own faults (`swarm`). If any of these has
-changed, the old results are discarded. Each further line is one `SeedResult`.
+A sweep runs one experiment with many seeds. Each line has one `SeedResult`, after a digest of everything else that it
+depends on: the experiment, chaosctl's code, and whether each seed draws its own faults (`swarm`). A sweep resumes only
+the lines with its own digest. A header would not do, because parallel sweeps of two variants append to the same file.
 """
 
 from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 
 import msgspec
 
 from chaosctl.error_messages import cannot_write
-from chaosctl.history.folder import safe_join, safe_name
+from chaosctl.history.folder import safe_join, safe_name, write_text
 from chaosctl.runner.source import source_digest
 from chaosctl.search.seed_job import SeedResult
 
 SEEDS_FILE = "seeds.jsonl"
-
-FORMAT_VERSION = 1
 
 
 class SeedsLog:
@@ -26,12 +25,7 @@ class SeedsLog:
     def __init__(self, results: Path, experiment_name: str, experiment_toml: str, *, swarm: bool) -> None:
         self.folder = safe_join(results, safe_name(experiment_name), "sweep")
         self._path = safe_join(self.folder, SEEDS_FILE)
-        self._header = {
-            "format": FORMAT_VERSION,
-            "source": source_digest(),
-            "swarm": swarm,
-            "experiment": experiment_toml,
-        }
+        self._digest = sha256(msgspec.json.encode([source_digest(), swarm, experiment_toml])).hexdigest()[:16]
 
     def resume(self) -> list[SeedResult]:
         """Return the results of an earlier sweep, and rewrite the file with only those.
@@ -42,15 +36,15 @@ class SeedsLog:
         results = self._intact_results()
         try:
             self.folder.mkdir(parents=True, exist_ok=True)
-            self._path.write_bytes(b"".join(map(_json_line, [self._header, *results])))
         except OSError as error:
             raise cannot_write(self._path, error) from error
+        write_text(self._path, b"".join(map(self._line, results)).decode())
         return results
 
     def append(self, result: SeedResult) -> None:
         try:
             with self._path.open("ab") as file:
-                file.write(_json_line(result))
+                file.write(self._line(result))
         except OSError as error:
             raise cannot_write(self._path, error) from error
 
@@ -59,14 +53,13 @@ class SeedsLog:
             lines = self._path.read_bytes().splitlines(keepends=True)
         except OSError:
             return []  # The log only saves time. If its path is unusable, writing reports that.
-        if not lines or lines[0] != _json_line(self._header):
-            return []
-        results = []
-        for line in lines[1:]:
+        results = {}  # By seed: two equal sweeps in parallel both log each one.
+        for line in lines:
             with suppress(msgspec.DecodeError, UnicodeDecodeError):
-                results.append(msgspec.json.decode(line, type=SeedResult))
-        return results
+                digest, result = msgspec.json.decode(line, type=tuple[str, SeedResult])
+                if digest == self._digest:
+                    results[result.seed] = result
+        return list(results.values())
 
-
-def _json_line(content: object) -> bytes:
-    return msgspec.json.encode(content) + b"\n"
+    def _line(self, result: SeedResult) -> bytes:
+        return msgspec.json.encode([self._digest, result]) + b"\n"

@@ -75,3 +75,18 @@ def test_json_is_replaced_atomically(tmp_path):
 def test_unwritable_json_is_a_run_error(tmp_path):
     with pytest.raises(RunError, match=r"run\.json"):
         folder.write_json(tmp_path / "nowhere" / "run.json", {})
+
+
+def test_two_commands_can_write_one_file_at_once(tmp_path, monkeypatch):
+    file = tmp_path / "shared.json"
+    rename = Path.replace
+
+    def let_another_command_write_first(temporary, target):
+        monkeypatch.setattr(Path, "replace", rename)
+        folder.write_json(file, "other")
+        rename(temporary, target)
+
+    monkeypatch.setattr(Path, "replace", let_another_command_write_first)
+    folder.write_json(file, "mine")
+
+    assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [("shared.json", '"mine"\n')]

@@ -100,6 +100,22 @@ def test_changed_sweep_starts_again(change, failing_experiment, tmp_path, monkey
     assert workers.seeds_run == [0, 1, 2]
 
 
+@pytest.mark.parametrize("other_duration", [0.7, None], ids=["another variant", "the same"])
+def test_a_parallel_sweep_adds_no_results_to_this_one(failing_experiment, tmp_path, other_duration):
+    options = SweepOptions(count=3)
+    other = failing_experiment.model_copy(update={"duration": other_duration or failing_experiment.duration})
+
+    def fail_after_the_other_sweep(seed):
+        if seed == 0:
+            run_sweep(other, options, InlinePool(passed), tmp_path)
+        return failed(seed, "agreement") if other_duration else passed(seed)
+
+    run_sweep(failing_experiment, options, InlinePool(fail_after_the_other_sweep), tmp_path)
+
+    resumed = run_sweep(other, options, InlinePool(passed), tmp_path)
+    assert (resumed.resumed_count, resumed.exit_code) == (3, ExitCode.PASSED)
+
+
 def test_truncated_line_is_run_again(failing_experiment, tmp_path):
     run_sweep(failing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path)
     path = tmp_path / failing_experiment.name / "sweep" / SEEDS_FILE
@@ -264,8 +280,8 @@ def test_failures_of_a_real_system_bound_its_failure_rate(failures, runs, betwee
 def test_seed_of_a_damaged_line_runs_again(passing_experiment, tmp_path, damaged):
     run_sweep(passing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path)
     [log] = tmp_path.rglob(SEEDS_FILE)
-    header, first, _, last = log.read_bytes().splitlines()
-    log.write_bytes(b"\n".join([header, first, damaged, last, b""]))
+    first, _, last = log.read_bytes().splitlines()
+    log.write_bytes(b"\n".join([first, damaged, last, b""]))
     workers = InlinePool(passed)
     resumed = run_sweep(passing_experiment, SweepOptions(count=3), workers, tmp_path)
     assert (workers.seeds_run, len(resumed.results)) == ([1], 3)

@@ -106,11 +106,11 @@ class Confirmer:
         attempts = self._try_to_reproduce(group, file)
         if attempts.reproductions:
             best = max(attempts.reproductions, key=lambda reproduction: reproduction.reliability)
-            self._write_experiment(best.suspect, file)  # Each attempt has overwritten the file.
+            self._write_experiment(best.suspect, file)
             return best.finding
 
         if attempts.has_last_run_passed and _may_be_harmless(first_suspect):
-            file.unlink()
+            file.unlink(missing_ok=True)  # An earlier search may have left one.
             return None
 
         if first_suspect.is_healed:
@@ -130,7 +130,7 @@ class Confirmer:
         reproductions: list[_Reproduction] = []
         try:
             for suspect in group[:max_attempts]:
-                solo_run = self._run_alone(suspect, file)
+                solo_run = self._run_alone(suspect, self.search_folder / "alone" / file.name)
                 if finding := _confirmed_finding(_initial_finding(suspect, group, file), solo_run, self.search_folder):
                     reproductions.append(_Reproduction(suspect, finding))
                     if finding.reproduced == finding.repeated:
@@ -145,13 +145,16 @@ class Confirmer:
         return _Attempts(reproductions, why, has_last_run_passed=solo_run.verdict.verdict == "pass")
 
     def _run_alone(self, suspect: Suspect, file: Path) -> RunResult:
-        """Write the file of a trial and run it. Raises KeyboardInterrupt if the user has ended the search."""
+        """Write the file of a trial and run it. Raises KeyboardInterrupt if the user has ended the search.
+
+        `file` must belong to this search alone, or a parallel one could replace it before it is read.
+        """
         if self.is_interrupted:
             raise KeyboardInterrupt
         self.progress.say(printable(f"Repeating alone: {suspect.candidate}"))
         self._write_experiment(suspect, file)
         plan = self.application.make_plan(load_file(file, catalogue()), file)
-        solo_run = run_on_processes(plan, self.search_folder / "alone")
+        solo_run = run_on_processes(plan, file.parent)
         if solo_run.interrupted:
             raise KeyboardInterrupt
         return solo_run
