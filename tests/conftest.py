@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 from collections.abc import Callable, Iterable
+from contextlib import chdir
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -198,8 +199,28 @@ def _short_garbage_collections(request):
 
 
 @pytest.fixture(autouse=True, scope="session")
-def _trusted_files_stay_out_of_the_home_folder(tmp_path_factory):
+def _nothing_is_written_to_the_checkout_or_the_home_folder(tmp_path_factory):
+    """Fail the last test if the checkout has gained a file. Fixtures that outlive a test get a working folder too."""
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+    before = _paths_in_checkout()
+    with chdir(tmp_path_factory.mktemp("session")):
+        yield
+    if not os.environ.get("REWRITE_GOLDEN"):
+        assert not _paths_in_checkout() - before, "a test, or something beside the tests, wrote into the checkout"
+
+
+def _paths_in_checkout() -> set[Path]:
+    """Return the files and folders of the checkout, without the hidden folders and bytecode of tools."""
+    paths = set()
+    for parent, folders, files in os.walk(HERE.parent):
+        folders[:] = [name for name in folders if not name.startswith(".") and name != "__pycache__"]
+        paths.update(Path(parent, name) for name in folders + files)
+    return paths
+
+
+@pytest.fixture(autouse=True)
+def _each_test_works_in_its_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
 
 
 @pytest.fixture(autouse=True)

@@ -29,9 +29,8 @@ expect.thresholds = [{ metric = "latency-p50", max = 0.001 }]
 
 
 @pytest.fixture
-def run_chaosctl(tmp_path, monkeypatch):
+def run_chaosctl():
     """Return a function that runs a command line beside good.toml and bad.toml, which misses a threshold."""
-    monkeypatch.chdir(tmp_path)
     Path("good.toml").write_text(PASSING_EXPERIMENT)
     Path("bad.toml").write_text(FAILING_EXPERIMENT)
     return lambda words: CliRunner().invoke(app, words.split())

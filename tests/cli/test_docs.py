@@ -122,14 +122,13 @@ def test_tables_match_their_commands(table):
 
 
 @pytest.fixture
-def checkout(tmp_path, monkeypatch):
+def checkout(tmp_path):
     """Return a temporary folder with the files of a clone, in which commands may write.
 
     It has a finished run to report, because CI only checks the experiments of real services.
     """
     for name in ("experiments", "examples", "docs"):
         shutil.copytree(ROOT / name, tmp_path / name)
-    monkeypatch.chdir(tmp_path)
     assert CliRunner().invoke(app, ["run", "--simulate", "single/crash"]).exit_code == 0
     return tmp_path
 

@@ -37,13 +37,12 @@ ALWAYS_UNSYNCED = {"disk.sync": "200ms"}  # A node gets a request every 60 ms, s
 
 
 @pytest.fixture
-def repository(tmp_path, monkeypatch):
+def repository(tmp_path):
     """Return a folder with all FILES. The working directory is its parent."""
     folder = tmp_path / "repository"
     folder.mkdir()
     for name, text in FILES.items():
         (folder / name).write_text(text)
-    monkeypatch.chdir(tmp_path)
     return folder
 
 

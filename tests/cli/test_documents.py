@@ -20,9 +20,8 @@ COMMANDS_WITHOUT_JSON = {"node"}
 
 
 @pytest.fixture
-def run_json(tmp_path, monkeypatch):
+def run_json():
     """Return a function that runs a command on a small experiment and returns the last object it printed."""
-    monkeypatch.chdir(tmp_path)
     Path("ask.toml").write_text(SHORT_PAXOS)
 
     def invoke(*words):

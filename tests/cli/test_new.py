@@ -14,9 +14,8 @@ from chaosctl.experiment.load import load_file
 
 
 @pytest.fixture
-def run_new(tmp_path, monkeypatch):
+def run_new():
     """Return a function that runs `chaosctl new` in `tmp_path`."""
-    monkeypatch.chdir(tmp_path)
     app = typer.Typer(pretty_exceptions_enable=False)
     app.command()(new)
     return lambda *arguments: CliRunner().invoke(app, arguments)

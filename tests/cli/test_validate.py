@@ -38,9 +38,8 @@ restart_after = "1s"
 
 
 @pytest.fixture
-def run_validate(tmp_path, monkeypatch):
+def run_validate(tmp_path):
     """Return a function that runs `chaosctl validate` beside good.toml and bad.toml, which has two errors."""
-    monkeypatch.chdir(tmp_path)
     (tmp_path / "good.toml").write_text(VALID_EXPERIMENT)
     (tmp_path / "bad.toml").write_text(EXPERIMENT_WITH_TWO_ERRORS)
     app = typer.Typer()

@@ -37,9 +37,8 @@ def environment(tmp_path_factory):
 
 
 @pytest.fixture
-def chaosctl(environment, tmp_path, monkeypatch):
+def chaosctl(environment, monkeypatch):
     """Return a function that runs the installed command in an empty folder, without activating its environment."""
-    monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONPATH", raising=False)
     return lambda *words: subprocess.run(
         [environment / "bin/chaosctl", *words], capture_output=True, text=True, check=False

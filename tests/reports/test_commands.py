@@ -31,14 +31,12 @@ def assert_suggestion_keeps_the_folder(command):
         "shrink paxos/one-accepts --tries 1",
     ],
 )
-def test_command_suggested_by_a_search_keeps_the_results_folder(command, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_command_suggested_by_a_search_keeps_the_results_folder(command):
     assert_suggestion_keeps_the_folder(command)
 
 
 @pytest.mark.conformance
-def test_command_suggested_by_a_regression_keeps_the_results_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_command_suggested_by_a_regression_keeps_the_results_folder():
     Path("one.toml").write_bytes(find_experiment("two-phase-commit/explore").read_bytes())
     CliRunner().invoke(app, ["report", "--save-baseline", "one.toml"])
     file = Path("one.baseline.json")

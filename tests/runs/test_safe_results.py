@@ -75,9 +75,8 @@ operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{val
 
 
 @pytest.fixture(autouse=True)
-def _own_folder_and_environment(tmp_path, monkeypatch):
-    """Work in an empty folder, and remove the environment variables in which secrets were stored."""
-    monkeypatch.chdir(tmp_path)
+def _own_environment():
+    """Remove the environment variables in which secrets were stored."""
     before = set(os.environ)
     yield
     for name in set(os.environ) - before:
@@ -204,7 +203,7 @@ def test_no_command_reads_through_a_link(run_folder, tmp_path, name):
 
 
 def test_no_command_writes_through_a_link(run_folder, tmp_path):
-    for name in ("report.html", ".report.html.half", "junit.xml", ".verdict.json.half", "../sweep"):
+    for name in ("report.html", "junit.xml", "../sweep"):
         (run_folder / name).symlink_to(tmp_path / "outside")
     assert "report.html" in run_command("report", "--html", "--junit")
     run_command("check", "--write")

@@ -273,8 +273,7 @@ def test_the_inbox_is_limited_to_64_mib(run):
     run(scenario)
 
 
-def test_user_modules_do_not_shadow_the_standard_library(run, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_user_modules_do_not_shadow_the_standard_library(run):
     Path("selectors.py").write_text("raise SystemExit('the wrong module')")
 
     async def scenario(cluster):
@@ -341,8 +340,7 @@ def test_the_stderr_log_is_truncated_at_10_mib(run, tmp_path):
     assert b"dropped" in log[-100:]
 
 
-def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path):
     Path("my_node.py").write_text("import os; print(os.getcwd()); print(os.environ['CHAOSCTL_NODE'])")
 
     async def scenario(cluster):

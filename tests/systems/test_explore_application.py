@@ -27,9 +27,8 @@ CHAOSCTL = [sys.executable, "-m", "chaosctl"]
 
 
 @pytest.fixture(autouse=True)
-def in_own_folder(tmp_path, monkeypatch):
+def _python_of_the_tests_comes_first(monkeypatch):
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    monkeypatch.chdir(tmp_path)
 
 
 @pytest.fixture
