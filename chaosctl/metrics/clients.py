@@ -4,21 +4,20 @@
 *slice*: a selection of operations by phase, side of a partition, kind of operation (`f`) and node.
 
 An operation is *due* when the workload's schedule says to send it. Its latency counts from then, even if its client was
-still busy. The phase `all` ends with the experiment's `duration`, before the grace period in which the system recovers.
+still busy. Except for counts, the phase `all` ends with the experiment's `duration`, before the grace period.
 """
 
 from array import array
 from bisect import bisect_left
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import accumulate
-from typing import ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple, get_args
 
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL, PhaseName
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import Outcome
-from chaosctl.metrics.demand import Demand, Sample, Slice, demand_of, slices_of
+from chaosctl.metrics.demand import Demand, Result, Sample, Slice, demand_of, slices_of
 from chaosctl.metrics.metric import Dimension, Direction, Observed
 from chaosctl.units import NS_PER_MS, NS_PER_S
 
@@ -45,22 +44,35 @@ class Availability:
 
 
 class Operations:
-    """Operations by result: ok, failed or indeterminate. Final reads do not count."""
+    """Operations by result. The counts of the phases add up to the total, which includes the grace period.
+
+    The types are `ok`, `fail`, `info` (indeterminate), `after-fault` (answered only after its fault had ended) and
+    `late` (answered after its timeout). Final reads do not count, nor do failures while the cluster starts.
+    """
 
     unit: ClassVar[str] = "operations"
     better: ClassVar[Direction] = ""
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
-    types: ClassVar[tuple[Outcome, ...]] = ("ok", "fail", "info")
+    types: ClassVar[tuple[Result, ...]] = get_args(Result)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return three counts for each slice in which an operation was due."""
-        values = []
-        for selection, samples in demand_of(observed.recording).by_slice.items():
-            # An operation may be split into several samples, but counts once.
-            outcomes = {sample.call.invoked.index: sample.call.outcome for sample in samples}
-            counts = Counter(outcomes.values())
-            values += [selection.measured_value(counts[name], samples=len(outcomes), type=name) for name in self.types]
-        return values
+        """Return a count of each type for each slice in which an operation was due."""
+        demand = demand_of(observed.recording)
+        # An operation may be split into several samples. It counts once, where it began.
+        first_samples = {sample.call.invoked.index: sample for sample in reversed(demand.samples)}
+        groups = Counter(
+            (sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node, demand.result_of(sample.call))
+            for sample in reversed(first_samples.values())
+        )
+        counts: defaultdict[Slice, Counter[Result]] = defaultdict(Counter)
+        for (phase, side, f, node, result), count in groups.items():
+            for selection in slices_of((ALL, phase), side, f, node):
+                counts[selection][result] += count
+        return [
+            selection.measured_value(by_result[result], samples=by_result.total(), type=result)
+            for selection, by_result in counts.items()
+            for result in self.types
+        ]
 
 
 class Throughput:

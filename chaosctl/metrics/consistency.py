@@ -57,16 +57,8 @@ class LostWrites:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no final read was answered."""
-        reading = final_reading(observed.recording)
-        if reading is not None:  # The system is an application, whose databases show the effects of each operation.
-            return _lost_effects(observed, is_conclusive=reading.is_conclusive)
-
-        messages = acknowledged_messages(observed.recording)
-        if messages:  # The system has a message broker, which reported what it acknowledged.
-            losses_ns = [message.acknowledgement.time for message in lost_messages(observed.recording)]
-            return counts_by_phase(observed, losses_ns, samples=len(messages))
-
-        return _lost_values(observed)
+        lost, samples, is_lower_bound = lost_writes(observed.recording)
+        return counts_by_phase(observed, [write.time_ns for write in lost], samples, is_lower_bound=is_lower_bound)
 
 
 class StaleReads:
@@ -124,28 +116,56 @@ class Siblings:
 # Lost writes.
 
 
-def _lost_effects(observed: Observed, *, is_conclusive: bool) -> list[MeasuredValue]:
-    """Count the acknowledged operations of an application whose effects are incomplete at the end.
+class LostWrite(NamedTuple):
+    """When a lost write was acknowledged, and the index of a row of its operation. A broker's message has none."""
+
+    time_ns: int
+    row_index: int | None
+
+
+class Losses(NamedTuple):
+    """The writes that were lost, of `samples` that could have been. Without samples, the run does not show losses."""
+
+    writes: list[LostWrite]
+    samples: int
+    is_lower_bound: bool = False
+
+
+def lost_writes(recording: Recording) -> Losses:
+    """Return what the metric `lost-writes` counts."""
+    reading = final_reading(recording)
+    if reading is not None:  # The system is an application, whose databases show the effects of each operation.
+        return _lost_effects(recording, is_conclusive=reading.is_conclusive)
+
+    messages = acknowledged_messages(recording)
+    if messages:  # The system has a message broker, which reported what it acknowledged.
+        lost = [LostWrite(message.acknowledgement.time, None) for message in lost_messages(recording)]
+        return Losses(lost, samples=len(messages))
+
+    return _lost_values(recording)
+
+
+def _lost_effects(recording: Recording, *, is_conclusive: bool) -> Losses:
+    """Return the acknowledged operations of an application whose effects are incomplete at the end.
 
     An effect is something that an operation must leave behind, such as a row, and a trace has the effects of one
     operation. Unless the last look at them `is_conclusive`, a missing effect may only be late, and we report no value.
     """
-    traces = [trace for trace in final_traces(observed.recording) if trace.is_acknowledged]
-    losses_ns = [trace.attempt.row.time for trace in traces if trace.attempt and trace.is_incomplete]
-    may_be_late = bool(losses_ns) and not is_conclusive
-    if not traces or may_be_late:
-        return []
-    return counts_by_phase(observed, losses_ns, samples=len(traces))
+    traces = [trace for trace in final_traces(recording) if trace.is_acknowledged]
+    rows = [trace.attempt.row for trace in traces if trace.attempt and trace.is_incomplete]
+    if rows and not is_conclusive:
+        return Losses([], samples=0)
+    return Losses([LostWrite(row.time, row.index) for row in rows], samples=len(traces))
 
 
-def _lost_values(observed: Observed) -> list[MeasuredValue]:
-    """Count the writes that a store's reads show to be lost."""
-    visibility = visibility_of(observed.recording)
+def _lost_values(recording: Recording) -> Losses:
+    """Return the writes that a store's reads show to be lost."""
+    visibility = visibility_of(recording)
     if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
-        return []
+        return Losses([], samples=0)
     samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
-    losses_ns = [write.call.ended_ns for write in visibility.lost]
-    return counts_by_phase(observed, losses_ns, samples, is_lower_bound=not visibility.is_exact)
+    lost = [LostWrite(write.call.ended_ns, write.call.invoked.index) for write in visibility.lost]
+    return Losses(lost, samples, is_lower_bound=not visibility.is_exact)
 
 
 # Stale reads.

@@ -20,7 +20,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from statistics import median_low
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from chaosctl.history.calls import Call, workload_calls
 from chaosctl.history.measurements import MeasuredValue
@@ -35,6 +35,9 @@ WAITED_FACTOR = 2
 
 MAX_STARTUP_SHARE = 0.5
 """A system that gives no answer in this share of the duration is not starting. It is unavailable."""
+
+Result = Literal["ok", "after-fault", "late", "fail", "info"]
+"""How an operation ended: its outcome, or with an answer that came only after its fault or after its timeout."""
 
 
 class Slice(NamedTuple):
@@ -98,6 +101,17 @@ class Demand:
 
         self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
         self.by_slice = self._group_by_slice()
+        self._outlasting_indexes = {sample.call.invoked.index for sample in self.samples if sample.outlasted_fault}
+
+    def result_of(self, call: Call) -> Result:
+        """Return an operation's outcome, unless it has an answer that lowers availability."""
+        if call.invoked.index in self._outlasting_indexes:
+            return "after-fault"
+        return "late" if call.is_answered and not call.is_in_time else call.outcome
+
+    def is_unserved(self, call: Call) -> bool:
+        """Return whether an operation got no answer in time, or only after its fault."""
+        return not call.is_in_time or call.invoked.index in self._outlasting_indexes
 
     def is_affected(self, call: Call) -> bool:
         """Return whether an operation got no answer in time, or a slow one."""

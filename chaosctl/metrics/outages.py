@@ -1,8 +1,9 @@
 """How long clients went without answers, and how long failures continued after a fault.
 
-An outage of a group of operations starts when the first one is due that fails or hangs. It ends with the group's next
-answer. Each kind of operation and each side of each partition is a group of its own. Otherwise reads that work would
-hide writes that do not, and one side would hide the other.
+An operation is *unserved* if it lowers the availability of its phase: it got no answer in time, or only after its fault
+had ended. An *outage* is a series of unserved operations that no answer interrupts. It starts when the first is due,
+and ends when the last has ended or an answer arrives. Each kind of operation and each side of each partition has its
+own outages. Otherwise reads that work would hide writes that do not, and one side would hide the other.
 
 A recovery starts when a fault ends. It lasts until the last operation is due that fails before the next fault.
 
@@ -12,25 +13,27 @@ slow one. A *slice* selects operations by phase, side, kind and node. `demand.py
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import ClassVar, NamedTuple
 
 from chaosctl.experiment.metric_needs import Feature, MetricNeed
 from chaosctl.history.calls import Call
 from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.phases import ALL, BEFORE, Phases, Side
-from chaosctl.history.spans import Span, clip_span, overlapping_spans
+from chaosctl.history.phases import ALL, BEFORE, Side
+from chaosctl.history.recording import Recording
+from chaosctl.history.spans import Span, clip_span
 from chaosctl.metrics.demand import Demand, Slice, demand_of
 from chaosctl.metrics.metric import Dimension, Direction, Observed
 from chaosctl.units import NS_PER_S
 
 
 class LongestUnavailability:
-    """Longest time in which clients wanted an answer and got none, for the worst operation and side.
+    """Length of the longest unbroken series of unserved operations, for the worst operation and side.
 
-    A node that is down while others answer lowers `availability`, but is no outage of the system. Set `side` to a
-    node's name for that node alone. An outage that continues in the grace period counts in full.
+    An operation is unserved if it got no answer in time, or only after its fault. Idle time after the series does not
+    count. A node that is down while others answer lowers `availability`, but is no outage of the system. Set `side` to
+    a node's name for that node alone. An outage that continues in the grace period counts in full.
     """
 
     unit: ClassVar[str] = "s"
@@ -38,21 +41,21 @@ class LongestUnavailability:
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return the longest outage of each slice. `extra` says when the overall one ended."""
+        """Return the longest outage of each slice. For the whole run, `extra` names its `f`, `side` and `start_ns`."""
         demand = demand_of(observed.recording)
-        outages = _outages_by_slice(demand)
+        outages_by_slice = _outages_by_slice(observed.recording)
         values = []
         for selection, samples in demand.by_slice.items():
-            spans = outages[selection._replace(phase=ALL)]
+            outages = outages_by_slice[selection._replace(phase=ALL)]
             if selection.phase != ALL:
-                phase_spans = demand.phases.spans(selection.phase)
-                spans = [part for outage in spans for part in clip_span(outage, phase_spans)]
-            start_ns, end_ns = max(spans, key=lambda span: span[1] - span[0], default=(0, 0))
+                spans = demand.phases.spans(selection.phase)
+                outages = [part for outage in outages for part in outage.within(spans)]
+            longest = max(outages, key=attrgetter("seconds"), default=None)
 
-            value = selection.measured_value((end_ns - start_ns) / NS_PER_S, samples=len(samples))
-            is_overall = selection == Slice()
-            if is_overall and spans:
-                value.extra["end_ns"] = end_ns
+            value = selection.measured_value(longest.seconds if longest else 0.0, samples=len(samples))
+            if longest and selection.phase == ALL:
+                side = longest.side.name if longest.side else ""
+                value.extra = {"f": longest.f, "side": side, "start_ns": longest.start_ns}
             values.append(value)
         return values
 
@@ -95,86 +98,109 @@ class RecoveryTime:
 # Outages.
 
 
-def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
+class Outage(NamedTuple):
+    """A series of unserved operations that no answer interrupts."""
+
+    start_ns: int
+    end_ns: int
+    next_answer_ns: int | None
+    """When such an operation was answered in time again, if ever. That is later than `end_ns` if clients were idle."""
+    f: str
+    """The kind of operation; empty for all kinds together."""
+    side: Side | None = None
+    """The side of a partition that the operations were sent to; None for all nodes together."""
+
+    @property
+    def seconds(self) -> float:
+        """The length."""
+        return (self.end_ns - self.start_ns) / NS_PER_S
+
+    def within(self, spans: Sequence[Span]) -> list["Outage"]:
+        """Return the parts that lie within sorted, disjoint spans."""
+        parts = clip_span((self.start_ns, self.end_ns), spans)
+        return [self._replace(start_ns=start_ns, end_ns=end_ns) for start_ns, end_ns in parts]
+
+
+def outages_of(recording: Recording, f: str = "") -> list[Outage]:
+    """Return the outages of one kind of operation, or of all together: of the whole system, then of each side.
+
+    An outage that began during a partition counts for its side even after the partition heals, until the next one
+    starts. Of an earlier outage, only the part during the partition counts.
+    """
+    demand = demand_of(recording)
+    sides = demand.phases.sides
+    calls = [call for call in demand.calls if f in ("", call.invoked.f)]
+    outages = _find_outages(recording, calls, f)
+
+    outages_by_nodes = {}  # A repeated partition often has the same sides.
+    for side in sides:
+        if side.nodes not in outages_by_nodes:
+            side_calls = [call for call in calls if call.invoked.node in side.nodes]
+            outages_by_nodes[side.nodes] = _find_outages(recording, side_calls, f)
+        of_nodes = outages_by_nodes[side.nodes]
+        first = bisect_right(of_nodes, side.start_ns, key=attrgetter("end_ns"))
+        stop = bisect_left(of_nodes, side.end_ns, key=attrgetter("start_ns"))
+
+        next_side = bisect_left(sides, side.end_ns, key=attrgetter("start_ns"))
+        next_partition_ns = sides[next_side].start_ns if next_side < len(sides) else demand.phases.end_ns
+        for outage in of_nodes[first:stop]:
+            until_ns = next_partition_ns if outage.start_ns >= side.start_ns else side.end_ns
+            outages += outage._replace(side=side).within([(side.start_ns, until_ns)])
+    return outages
+
+
+def _outages_by_slice(recording: Recording) -> defaultdict[Slice, list[Outage]]:
     """Return the outages of the whole run by operation, side and node.
 
     A slice for all kinds of operation has the outages of each kind. The whole system also has the outages of each side,
     but not those of single nodes, because other nodes may have answered meanwhile.
     """
-    outages: defaultdict[Slice, list[Span]] = defaultdict(list)
-    groups = _group_by_operation_and_node(demand.calls)
+    outages: defaultdict[Slice, list[Outage]] = defaultdict(list)
+    groups = _group_by_operation_and_node(demand_of(recording).calls)
     for (f, node), calls in groups.items():
-        outages[Slice(f=f, node=node)] = _find_outages(demand, calls)
+        outages[Slice(f=f, node=node)] = _find_outages(recording, calls, f)
         outages[Slice(node=node)] += outages[Slice(f=f, node=node)]
 
-    operations = dict.fromkeys(f for f, _node in groups)  # An ordered set.
-    for f in operations:
-        calls = [call for call in demand.calls if call.invoked.f == f]
-        outages[Slice(f=f)] = _find_outages(demand, calls)
-        for side, side_outages in _outages_by_side(demand, calls):
-            for selection in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
-                outages[selection] += side_outages
-        outages[Slice()] += outages[Slice(f=f)]
+    for f in dict.fromkeys(f for f, _node in groups):  # An ordered set.
+        for outage in outages_of(recording, f):
+            for side in ("", outage.side.name) if outage.side else ("",):
+                outages[Slice(side=side)].append(outage)
+                outages[Slice(side=side, f=f)].append(outage)
     return outages
 
 
-def _outages_by_side(demand: Demand, calls: Sequence[Call]) -> Iterator[tuple[Side, list[Span]]]:
-    """Yield each side of each partition, with the outages of the operations that were sent to its nodes."""
-    outages_by_nodes = {}  # A repeated partition often has the same sides.
-    for side in demand.phases.sides:
-        if side.nodes not in outages_by_nodes:
-            side_calls = [call for call in calls if call.invoked.node in side.nodes]
-            outages_by_nodes[side.nodes] = sorted(_find_outages(demand, side_calls))
-        yield side, _outages_caused_by(side, outages_by_nodes[side.nodes], demand.phases)
+def _find_outages(recording: Recording, calls: Sequence[Call], f: str) -> list[Outage]:
+    """Return the outages among these operations, in order.
 
+    The answers cut the run into gaps. Each gap has at most one outage, which spans its unserved operations.
 
-def _find_outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
-    """Return the outages of one group, whose operations are in the order in which they were due.
-
-    The answers cut the run into gaps. Each gap has at most one outage: from its first affected operation to its end.
-
-        answers      |   |                  |   |
-        affected            x    x    x
-        outage              [---------------]
+        answers      |   |                        |   |
+        unserved            x--  x--  x--
+        outage              [-----------]
     """
-    answers_ns = sorted(call.ended_ns for call in calls if call.is_answered)
-    # Gap number i ends with answer number i. The last gap ends when the last operation or the run does.
-    last_call_end_ns = max((call.ended_ns for call in calls), default=0)
-    gap_ends_ns = [*answers_ns, min(last_call_end_ns, demand.phases.end_ns)]
+    demand = demand_of(recording)
+    answers_ns = sorted(call.ended_ns for call in calls if call.is_in_time)
+    gap_ends_ns = [*answers_ns, demand.phases.end_ns]  # Gap number i ends with answer number i.
 
-    outage_starts_by_gap_end: dict[int, int] = {}
-    for call in filter(demand.is_affected, calls):
-        waiting_since_ns = max(demand.attributed_time_ns(call), demand.startup_end_ns)
-        first_gap = bisect_right(answers_ns, waiting_since_ns)
-        had_to_wait = waiting_since_ns < call.ended_ns or not call.is_answered
-        if had_to_wait and gap_ends_ns[first_gap] not in outage_starts_by_gap_end:
-            outage_starts_by_gap_end[gap_ends_ns[first_gap]] = waiting_since_ns
+    spans_by_gap: dict[int, Span] = {}
+    for call in filter(demand.is_unserved, calls):
+        since_ns = max(demand.attributed_time_ns(call), demand.startup_end_ns)
+        until_ns = min(call.ended_ns, call.deadline_ns)
+        first_gap = bisect_right(answers_ns, since_ns)
+        # Without a rate, a client sends its next operation only after an answer. If all clients hang, no new operation
+        # becomes due to mark the later gaps. So this one counts in each gap in which it still waits.
+        last_gap = first_gap if demand.has_rate else max(first_gap, bisect_left(answers_ns, until_ns))
+        for gap in range(first_gap, last_gap + 1):
+            start_ns = since_ns if gap == first_gap else answers_ns[gap - 1]
+            end_ns = min(until_ns, gap_ends_ns[gap])
+            known_start_ns, known_end_ns = spans_by_gap.get(gap, (start_ns, end_ns))
+            spans_by_gap[gap] = (min(start_ns, known_start_ns), max(end_ns, known_end_ns))
 
-        if not demand.has_rate:
-            # A client sends its next operation only after an answer. If all clients hang, no new operation becomes due
-            # to mark the later gaps. So each later gap in which this operation still waits is an outage from its start.
-            last_gap = bisect_left(answers_ns, call.ended_ns)
-            for gap in range(first_gap + 1, last_gap + 1):
-                outage_starts_by_gap_end[gap_ends_ns[gap]] = answers_ns[gap - 1]
-    return [(start_ns, end_ns) for end_ns, start_ns in outage_starts_by_gap_end.items() if start_ns < end_ns]
-
-
-def _outages_caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
-    """Select from the sorted outages of a side's nodes those that belong to its partition.
-
-    An outage that began during the partition counts even after the partition heals, until the next partition starts.
-    Of an earlier outage, only the part during the partition counts. The result may overlap: only its longest is used.
-    """
-    next_side = bisect_left(phases.sides, side.end_ns, key=attrgetter("start_ns"))
-    next_partition_ns = phases.sides[next_side].start_ns if next_side < len(phases.sides) else phases.end_ns
-
-    partition = (side.start_ns, side.end_ns)
-    begun_in_partition = [
-        (start_ns, min(end_ns, next_partition_ns))
-        for start_ns, end_ns in overlapping_spans(outages, partition)
-        if start_ns >= side.start_ns
+    return [
+        Outage(start_ns, end_ns, answers_ns[gap] if gap < len(answers_ns) else None, f)
+        for gap, (start_ns, end_ns) in sorted(spans_by_gap.items())
+        if start_ns < end_ns
     ]
-    return begun_in_partition + clip_span(partition, outages)
 
 
 # Recoveries.

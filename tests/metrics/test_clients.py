@@ -34,7 +34,7 @@ def about(value, tolerance=0.02):
 
 
 def call_every_100_ms(run, fails=lambda _ms: False, **call):
-    """Add operations that take 10 ms each. An outage of 1 s therefore ends with an answer after 1.01 s."""
+    """Add operations that take 10 ms each. Ten failures in a row therefore span 0.91 s."""
     for ms in range(0, END_MS, 100):
         run.call(ms, 10, UNAVAILABLE if fails(ms) else "ok", **call)
     return run
@@ -43,13 +43,15 @@ def call_every_100_ms(run, fails=lambda _ms: False, **call):
 # Availability and latency.
 
 
-@pytest.mark.parametrize("grace", ["500ms", "4s"])
-def test_half_downtime_gives_half_availability(simulate, grace):
-    run = simulate(experiment_text(CRASH), overrides=[f"grace={grace}"])
+@pytest.mark.parametrize("grace_s", [0.5, 4])
+def test_half_downtime_gives_half_availability(simulate, grace_s):
+    run = simulate(experiment_text(CRASH), overrides=[f"grace={grace_s}s"])
     assert run.metric("availability") == about(0.5)
     assert [run.metric("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
     assert run.metric("throughput") == about(50, tolerance=2)
-    assert run.metric("operations", type="ok") == about(200, tolerance=4)
+    ok = [run.metric("operations", type="ok", phase=phase) for phase in ("before", "faults", "after", "all")]
+    assert ok[:3] == about([100, 0, 100 + 100 * grace_s], tolerance=4)
+    assert sum(ok[:3]) == ok[3]
     assert run.metric("longest-unavailability") == about(2, tolerance=0.1)
     assert run.metric("recovery-time") == 0
 
@@ -89,6 +91,9 @@ def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
     assert run.metric("latency-p50", phase="faults") == about(1000, tolerance=100)
     assert run.metric("availability") == 1
     assert run.metric("availability", phase="faults") == 0
+    assert run.metric("operations", phase="faults", type="ok") == 0
+    assert run.metric("operations", phase="faults", type="after-fault") == about(200, tolerance=4)
+    assert run.metric("longest-unavailability") == about(2, tolerance=0.1)
     assert run.metric("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
 
 
@@ -123,6 +128,15 @@ def test_closed_loop_weights_a_slow_answer_by_its_duration(simulate):
     assert run.metric("latency-p95") == about(2000, tolerance=50)
 
 
+def test_closed_loop_counts_an_operation_in_one_phase_only():
+    run = RunBuilder(is_closed_loop=True).call(0, 10).fault(1000, 1200).call(1100, 1000, "info:timeout")
+    counts = [value for value in run.metrics()["operations"].values if value.value and not value.f and not value.node]
+    assert {(value.phase, value.type) for value in counts if value.phase != "all"} == {
+        ("before", "ok"),
+        ("faults", "info"),
+    }
+
+
 def test_closed_loop_weights_refusals_by_their_duration():
     run = RunBuilder(is_closed_loop=True).call(0, 900)
     for ms in range(900, 1000):
@@ -141,6 +155,7 @@ def test_delayed_answers_count_as_available(simulate):
     run = simulate(experiment_text(delay, "rate = 50", nodes=2))
     assert run.metric("latency-max") > 200
     assert run.metric("availability", phase="faults") == 1
+    assert run.metric("longest-unavailability") == 0
 
 
 def test_the_gap_between_two_faults_is_no_fault():
@@ -155,15 +170,28 @@ def test_final_reads_and_late_answers_do_not_raise_availability():
     run.call(at_ms=1000, took_ms=600)  # After the timeout.
     run.call(at_ms=2000, took_ms=10, final=True)
     assert run.value("availability") == 0.5
+    assert [run.value("operations", type=result) for result in ("ok", "late")] == [1, 1]
 
 
 # Outages and recovery.
 
 
+def test_idle_time_after_an_outage_does_not_count():
+    run = RunBuilder().call(0, 10).fault(1000, 1300).call(1200, 1000, "info:timeout").call(4000, 10)
+    assert run.value("longest-unavailability") == 1
+
+
+def test_late_answers_do_not_end_an_outage():
+    run = RunBuilder(timeout=0.5).call(0, 10)
+    for ms in range(1000, 3000, 100):
+        run.call(ms, 600)
+    assert run.value("longest-unavailability") == 2.4  # Until the timeout of the one that was due at 2.9 s.
+
+
 def test_reads_that_work_do_not_hide_an_outage_of_writes():
     run = call_every_100_ms(RunBuilder(), f="read")
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 4000, f="write")
-    assert run.value("longest-unavailability") == 3.01
+    assert run.value("longest-unavailability") == 2.91
     assert run.value("longest-unavailability", f="read") == 0
 
 
@@ -172,13 +200,13 @@ def test_outages_of_two_partitions_are_not_added_up():
     for start_ms in (1000, 5000):
         run.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
     call_every_100_ms(run, fails=lambda ms: ms // 1000 in (1, 5))
-    assert run.value("longest-unavailability") == 1.01
+    assert run.value("longest-unavailability") == 0.91
 
 
 def test_an_outage_can_outlast_its_partition():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 5000, node="n2")
-    assert run.value("longest-unavailability") == 4.01
+    assert run.value("longest-unavailability") == 3.91
     assert run.value("longest-unavailability", phase="faults") == 1
 
 
