@@ -3,7 +3,7 @@
 A result is that of one run, or of a search. A search is a command that makes many runs: `sweep`, `explore`, `compare`
 or `shrink`. Reports only show a verdict, and never decide one.
 
-- `story`, `narrative`, `evidence` and `summary` decide what the report of a run says.
+- `story`, `facts`, `evidence` and `summary` decide what the report of a run says.
 - `terminal`, `screen`, `markdown`, `junit` and `html` lay that out.
 - Each module named `*_text` describes one search, or one kind of thing such as a fault.
 

@@ -1,8 +1,8 @@
 """Describe faults in English, so that all reports name a fault in the same way.
 
-    describe_fault          n2, the leader, was killed
-    describe_with_times     A partition isolated n1 from 4.000 s to 6.000 s
-    list_active_faults      partition "split" isolated n1 from 4.000 s to 6.000 s
+    describe_fault          n2 (leader) crashes
+    describe_with_times     A partition isolates n1 from 4.000 s to 6.000 s
+    list_active_faults      partition "split" isolates n1 from 4.000 s to 6.000 s
 
 A `FaultRow` has the nodes that a fault hit (`targets`) and its settings (`details`), whose keys depend on the kind of
 fault. A `FaultPeriod` adds when it began and ended.
@@ -20,29 +20,18 @@ from chaosctl.text import plural, printable
 
 MAX_LISTED_FAULTS = 3
 
-IRREGULAR_NOUNS = {
-    "crash": ("crash", "crashes"),
-    "loss": ("message loss", "message losses"),
-    "clock": ("clock fault", "clock faults"),
-    "disk": ("disk fault", "disk faults"),
-    "bandwidth": ("bandwidth limit", "bandwidth limits"),
-    "nemesis": ("fault", "faults"),
-    "operator": ("operator command", "operator commands"),
-}
-"""Singular and plural of each fault kind whose name is not a regular noun."""
-
 DATA_LOSS_BY_DISK_MODE = {
-    "wipe": " and lost all data",
-    "lose-tail": " and lost the last synced writes",
-    "lose-unsynced": " and lost unsynced writes",
+    "wipe": "all data",
+    "lose-tail": "the last synced writes",
+    "lose-unsynced": "unsynced writes",
 }
 
-DISK_FAULT_PHRASES = {"slow": "was slow", "full": "was full", "fsync-error": "failed to sync"}
+DISK_FAULT_PHRASES = {"slow": "is slow", "full": "is full", "fsync-error": "fails to sync"}
 
 
 def describe_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None = None) -> str:
     """Describe a fault as the start of a sentence, without times or a full stop. `leader` led when it began."""
-    clause = _lowercase_clause(row, all_nodes, leader)
+    clause = fault_clause(row, all_nodes, leader)
     # A name such as "n2" must not become "N2".
     starts_with_node_name = row.kind in ("crash", "pause", "disconnect")
     return clause if starts_with_node_name else clause[:1].upper() + clause[1:]
@@ -62,12 +51,6 @@ def list_active_faults(active: Sequence[FaultPeriod], all_nodes: Sequence[str], 
     return "; ".join(_list_entry(fault, all_nodes, run_end_ns) for fault in active[-MAX_LISTED_FAULTS:])
 
 
-def count_faults(kind: str, count: int) -> str:
-    """Return "1 crash", "8 crashes"."""
-    singular, plural_form = IRREGULAR_NOUNS.get(kind, (kind, f"{kind}s"))
-    return printable(f"{count} {singular if count == 1 else plural_form}")
-
-
 def name_and_kind(row: FaultRow) -> str:
     """Return "split (partition)", or only the name if that contains the kind."""
     return row.name if row.kind in row.name else f"{row.name} ({row.kind})"
@@ -78,56 +61,57 @@ def affected_nodes(row: FaultRow) -> str:
     return " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
 
 
-def _lowercase_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
-    """Describe a fault as a clause that can stand in the middle of a sentence."""
+def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+    """Describe a fault as `describe_fault` does, but without a capital letter."""
     targets = row.targets
     details = row.details
     subject = name_nodes(targets, leader)
-    were = "was" if len(targets) == 1 else "were"
+    is_one = len(targets) == 1
+    are = "is" if is_one else "are"
     match row.kind:
         case "partition":
             text = "a " + describe_partition(row, all_nodes, leader, subject="partition")
         case "crash":
-            manner = "stopped with SIGTERM" if details.get("signal") == "TERM" else "killed"
-            data_loss = DATA_LOSS_BY_DISK_MODE.get(str(details.get("disk")), "")
-            text = f"{subject} {were} {manner}{data_loss}"
+            crash = "crashes" if is_one else "crash"
+            verb = f"{are} stopped with SIGTERM" if details.get("signal") == "TERM" else crash
+            data_loss = DATA_LOSS_BY_DISK_MODE.get(str(details.get("disk")))
+            text = f"{subject} {verb}, losing {data_loss}" if data_loss else f"{subject} {verb}"
         case "pause":
-            text = f"{subject} {were} paused"
+            text = f"{subject} {are} paused"
         case "stall":
-            text = f"one task of {subject} was stalled"
+            text = f"one task of {subject} is stalled"
         case "operator":
-            receiver = subject.rstrip(",")  # "n2, the leader," needs no second comma at the end of a clause.
-            text = f'an operator sent "{details.get("command", "")}" to {receiver}'
+            text = f'an operator sends "{details.get("command", "")}" to {subject}'
         case "command":
             command = " ".join(details.get("start", ()))
-            text = f'the command "{command}" ran'
+            text = f'the command "{command}" runs'
         case "disconnect":
-            text = f"{subject} lost {'its' if len(targets) == 1 else 'their'} connections"
+            text = f"{subject} {'loses its' if is_one else 'lose their'} connections"
         case "clock":
-            text = f"the {plural(len(targets), 'clock')} of {subject} {_clock_errors(row, were)}"
+            text = f"the {plural(len(targets), 'clock')} of {subject} {_clock_errors(row, are)}"
         case "disk":
-            symptom = DISK_FAULT_PHRASES.get(str(details.get("mode")), "failed")
+            symptom = DISK_FAULT_PHRASES.get(str(details.get("mode")), "fails")
             text = f"the disk of {subject} {symptom}"
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
             text = describe_link_fault(row, all_nodes, leader)
         case "reset":
             manner = "reset at random" if "probability" in details else "reset"
-            text = f"connections{link_phrase(row, all_nodes, leader)} were {manner}"
+            text = f"connections{link_phrase(row, all_nodes, leader)} are {manner}"
         case _:
-            text = f'the fault "{row.name or row.kind}" was active'
+            text = f'the fault "{row.name or row.kind}" is active'
     return printable(text)
 
 
-def _clock_errors(row: FaultRow, were: str) -> str:
-    """Return "was 2 s ahead and ran 10 % slow". `were` is that verb in the right number."""
+def _clock_errors(row: FaultRow, are: str) -> str:
+    """Return "is 2 s ahead and is 10 % slow". `are` is that verb in the right number."""
     errors = []
     if offset_s := row.details.get("offset"):
         direction = "ahead" if offset_s > 0 else "behind"
-        errors.append(f"{were} {abs(offset_s):g} s {direction}")
+        errors.append(f"{are} {abs(offset_s):g} s {direction}")
     if drift := row.details.get("drift"):
         pace = "fast" if drift > 0 else "slow"
-        errors.append(f"ran {abs(drift) * 100:g} % {pace}")
-    return " and ".join(errors) or f"{were} wrong"
+        errors.append(f"{are} {abs(drift) * 100:g} % {pace}")
+    return " and ".join(errors) or f"{are} wrong"
 
 
 def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -> str:
@@ -141,7 +125,7 @@ def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -
     if row.kind == "partition":
         clause = printable(describe_partition(row, all_nodes, leader=None, subject=label))
     else:
-        clause = f"{label}: {_lowercase_clause(row, all_nodes, leader=None)}"
+        clause = f"{label}: {fault_clause(row, all_nodes, leader=None)}"
     return clause + _time_phrase(fault, run_end_ns)
 
 

@@ -1,6 +1,6 @@
-"""Say in English what a fault did to the traffic on links: a delay, loss, duplication, reordering, limit or reset.
+"""Say in English what a fault does to the traffic on links: a delay, loss, duplication, reordering, limit or reset.
 
-    30 % of the "vote" messages    from n1 to the leader    were delayed by 50 ms
+    30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
     _messages_phrase               link_phrase              _effect_phrase
 
 The words come from the settings of the fault in the experiment file, which `FaultRow.details` records.
@@ -16,9 +16,9 @@ from chaosctl.text import printable
 
 
 def describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
-    """Return a clause that says which messages a fault affected, and how."""
-    were = "was" if message_limit(row) == 1 else "were"
-    return f"{_messages_phrase(row)}{link_phrase(row, all_nodes, leader)} {were} {_effect_phrase(row)}"
+    """Return a clause that says which messages a fault affects, and how."""
+    are = "is" if message_limit(row) == 1 else "are"
+    return f"{_messages_phrase(row)}{link_phrase(row, all_nodes, leader)} {are} {_effect_phrase(row)}"
 
 
 def message_limit(row: FaultRow) -> int | None:

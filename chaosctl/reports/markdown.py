@@ -18,6 +18,7 @@ from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.evidence import explain_checks
+from chaosctl.reports.facts import fact_rows, facts_of
 from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
@@ -88,9 +89,9 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
 
     if flow := failed_request(run):
         yield _code_block(request_lines(flow, UNICODE))
-    for paragraph in (story.description, story.narrative):
-        if paragraph:
-            yield escape(paragraph)
+    if story.description:
+        yield escape(story.description)
+    yield "\n".join(["| Time | Fact |", "|---:|---|", *map(_table_row, fact_rows(run, facts_of(run)))])
 
     if story.steps:
         headings, *steps = map(_table_row, story.steps)

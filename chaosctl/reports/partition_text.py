@@ -1,4 +1,4 @@
-"""Say in English what a partition did, such as "isolated n2" or "separated n1, n2 from n3, n4".
+"""Say in English what a partition does, such as "isolates n2" or "separates n1, n2 from n3, n4".
 
 The row of a partition may have a named shape, groups of nodes, or only the blocked links (`cuts`). We describe the
 first of these that it has. If the links are exactly those between two groups, we describe those groups.
@@ -11,16 +11,16 @@ from chaosctl.history.records import FaultRow
 from chaosctl.reports.node_names import name_nodes
 
 PARTITION_SHAPES = {
-    "star": "left {} as the only connection between the other nodes",
-    "bridge": "split the nodes into two halves, and only {} reached both",
-    "chain": "left only a chain of connections, with {} at one end,",
-    "ring": "left each node connected to a different majority",
+    "star": "leaves {} as the only connection between the other nodes",
+    "bridge": "splits the nodes into two halves, and only {} reaches both",
+    "chain": "leaves only a chain of connections, with {} at one end",
+    "ring": "leaves each node connected to a different majority",
 }
-"""What a partition of each named shape did. `{}` is the node at its centre."""
+"""What a partition of each named shape does. `{}` is the node at its centre."""
 
 
 def describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | None, *, subject: str) -> str:
-    """Return a clause such as "partition isolated n2". `subject` is what the clause calls the partition."""
+    """Return a clause such as "partition isolates n2". `subject` is what the clause calls the partition."""
     shape = str(row.details.get("shape", ""))
     if shape in PARTITION_SHAPES:
         centre = name_nodes(row.targets[:1])
@@ -33,23 +33,23 @@ def describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | No
     if shape == "one-way" and row.cuts:
         senders = _in_node_order({source for source, _ in row.cuts}, all_nodes)
         receivers = _in_node_order({dest for _, dest in row.cuts}, all_nodes)
-        return f"one-way {subject} blocked all messages{_direction_phrase(senders, receivers, all_nodes, leader)}"
+        return f"one-way {subject} blocks all messages{_direction_phrase(senders, receivers, all_nodes, leader)}"
 
     undirected_links = {frozenset(link) for link in row.cuts}
-    return f"{subject} blocked {len(undirected_links)} links"
+    return f"{subject} blocks {len(undirected_links)} links"
 
 
 def _split_phrase(groups: Sequence[Sequence[str]], leader: str | None) -> str:
-    """Return "isolated n1", "separated n1 from n2" or "split the nodes into n1 | n2 | n3"."""
+    """Return "isolates n1", "separates n1 from n2" or "splits the nodes into n1 | n2 | n3"."""
     smallest_first = sorted(groups, key=len)
+    sides = [", ".join(name_nodes([node], leader) for node in group) for group in smallest_first]
     if len(groups) != 2:
-        sides = [", ".join(group) for group in smallest_first]
-        return f"split the nodes into {' | '.join(sides)}"
+        return f"splits the nodes into {' | '.join(sides)}"
 
     smaller, larger = smallest_first
     if len(smaller) == 1 and len(larger) > 1:
-        return f"isolated {name_nodes(smaller, leader)}"
-    return f"separated {', '.join(smaller)} from {', '.join(larger)}"
+        return f"isolates {sides[0]}"
+    return f"separates {sides[0]} from {sides[1]}"
 
 
 def _two_sides(row: FaultRow, all_nodes: Sequence[str]) -> list[list[str]]:

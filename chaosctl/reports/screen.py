@@ -26,6 +26,7 @@ from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, summary
+from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.request_text import MAX_STEPS, STEPS_PER_ANCHOR
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import story_of
@@ -34,6 +35,7 @@ from chaosctl.reports.terminal_parts import (
     INDENT,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
+    facts_table,
     headline,
     highlights_table,
     paragraph_of,
@@ -128,11 +130,14 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
         # Each version shows one message less, down to the few that are needed to understand a single fault.
         limits = range(MAX_STEPS, STEPS_PER_ANCHOR - 1, -1)
         yield _Section(_Priority.REQUEST, [request_block(flow, symbols, width, limit) for limit in limits])
-    for priority, paragraph in ((_Priority.DESCRIPTION, story.description), (_Priority.FAULTS, story.narrative)):
-        if paragraph:
-            yield _Section(priority, [Group("", paragraph_of(paragraph, width))])
+    if story.description:
+        yield _Section(_Priority.DESCRIPTION, [Group("", paragraph_of(story.description, width))])
     if story.steps:
         yield _Section(_Priority.FAULTS, list(_step_table_versions(story.steps)))
+    else:
+        facts = facts_of(run)
+        tables = [facts_table(fact_rows(run, facts, limit), width) for limit in range(MAX_FACTS, 0, -1)]
+        yield _Section(_Priority.FAULTS, tables)
 
     problems = [f"! {problem}" for problem in summary.problem_lines(run) if problem not in story.reasons]
     for notes in (story.not_tried, problems):

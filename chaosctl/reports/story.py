@@ -1,4 +1,4 @@
-"""The opening of every run report: verdict, reasons, system under test, narrative, key metrics, and next step.
+"""The opening of every run report: verdict, reasons, system under test, key metrics, and next step.
 
     ✗ FAIL  two-three  (expected pass)
       linearizable: n4 returned 3 for key 1, but no valid order of the operations allows 3.
@@ -23,7 +23,6 @@ from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.metric_values import unit_of
-from chaosctl.reports.narrative import narrate_run
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
 from chaosctl.text import plural, printable, shell_argument
 from chaosctl.verdict.machine import slowdown_advised
@@ -48,8 +47,6 @@ class Story(msgspec.Struct, frozen=True):
     """The system, the runtime and the seed."""
     description: str
     """The first paragraph of the description in the experiment file."""
-    narrative: str
-    """What the faults did. Empty if `steps` shows that."""
     steps: tuple[StepRow, ...]
     """For a stepwise run, which applies one fault at a time: headings, then a row per fault. Otherwise empty."""
     not_tried: tuple[str, ...]
@@ -87,7 +84,6 @@ def story_of(run: StoredRun, report_option: str = "--html") -> Story:
         reasons=tuple(_reasons(run)),
         tested=_tested_text(run),
         description=_first_paragraph(run.experiment.description),
-        narrative="" if steps else narrate_run(run),
         steps=(HEADINGS, *steps) if steps else (),
         not_tried=tuple(untested_notes(run.recording)),
         metrics=tuple(highlights_of(run)),

@@ -25,6 +25,7 @@ from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import EvidenceLine, Explanation, explain_checks
+from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.story import run_argument, story_of
 from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import Symbols, symbols_for
@@ -32,6 +33,7 @@ from chaosctl.reports.terminal_parts import (
     COLUMN_GAP,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
+    facts_table,
     grid,
     headline,
     highlights_table,
@@ -61,10 +63,10 @@ def standard_console() -> Console:
 
 
 def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
-    """Print the report. `show_all` adds all metrics, and the log rows behind the evidence."""
+    """Print the report. `show_all` adds all facts and metrics, and the log rows behind the evidence."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
-    console.print(_opening_section(run, symbols, width), "", crop=False)
+    console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
     console.print(_check_section(run, symbols, width, show_all=show_all), crop=False)
     console.print(_timeline_section(run, symbols, console.width))
     if run.metrics:
@@ -99,7 +101,9 @@ def side_by_side(runs: Sequence[StoredRun], console: Console) -> None:
 # The opening.
 
 
-def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, wrap_command: bool = False) -> RenderableType:
+def _opening_section(
+    run: StoredRun, symbols: Symbols, width: int, *, wrap_command: bool = False, show_all: bool = False
+) -> RenderableType:
     """Lay out the `Story` of the run: its verdict, the reasons, what the faults did, and the next command."""
     story = story_of(run)
     parts: list[RenderableType] = [headline(story, symbols)]
@@ -108,7 +112,10 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, wrap_comma
 
     if flow := failed_request(run):
         parts.append(request_block(flow, symbols, width))
-    parts += [Group("", paragraph_of(text, width)) for text in (story.description, story.narrative) if text]
+    if story.description:
+        parts += ["", paragraph_of(story.description, width)]
+    facts = facts_of(run)
+    parts.append(facts_table(fact_rows(run, facts, len(facts) if show_all else MAX_FACTS), width))
     if story.steps:
         parts += ["", steps_table(story.steps)]
     parts += [paragraph_of(line, width) for line in story.not_tried]

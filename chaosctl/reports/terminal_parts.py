@@ -16,6 +16,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.history.request_flow import RequestFlow
+from chaosctl.reports.facts import LEFT_OUT
 from chaosctl.reports.request_text import MAX_STEPS, request_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story
@@ -53,6 +54,18 @@ def request_block(flow: RequestFlow, symbols: Symbols, width: int, limit: int = 
     """Lay out about `limit` messages of a request, below an empty line."""
     lines = [Text(f"  {line}") for line in request_lines(flow, symbols, limit)]
     return Group("", paragraph_of(f"Request {printable(flow.id)}:", width), *lines)
+
+
+def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
+    """Lay out the time and text of facts, below an empty line."""
+    time_width = max((len(time) for time, _ in rows), default=0)
+    text_column = INDENT + time_width + COLUMN_GAP
+    lines = []
+    for time, text in rows:
+        has_command = time == LEFT_OUT
+        wrapped = text if has_command else wrap_text(text, width - text_column).replace("\n", "\n" + " " * text_column)
+        lines.append(unwrapped_line(f"  {time:>{time_width}}  {wrapped}", "dim" if has_command else ""))
+    return Group("", *lines) if lines else Group()
 
 
 def steps_table(steps: Sequence[StepRow]) -> RenderableType:

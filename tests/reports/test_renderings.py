@@ -68,7 +68,7 @@ def test_evidence_has_expectation_findings_and_fault(store):
     text = unwrapped(terminal_report(store(*failed_run()), width=400))
     assert "expected At most one" in text
     assert "evidence 4.500 s n1 and n2 led term 1" in text
-    assert 'fault partition "split" isolated n1 from 4.000 s to 6.000 s' in text
+    assert 'fault partition "split" isolates n1 from 4.000 s to 6.000 s' in text
     assert "next chaosctl report --transcript --from 0ms --to 4501ms" in text
 
 
@@ -256,9 +256,9 @@ def test_a_run_without_faults_has_one_column_of_metrics(store):
 def test_evidence_does_not_repeat_the_time(store):
     builder, verdict = failed_run()
     verdict["checks"]["election-safety"]["evidence"] = [
-        {"text": "n1 led at 4.500 s", "untimed_text": "n1 led", "time_ns": 4_500_000_000}
+        {"text": "n1 led at 4.600 s", "untimed_text": "n1 led", "time_ns": 4_600_000_000}
     ]
-    assert terminal_report(store(builder, verdict)).count("4.500 s") == 1
+    assert terminal_report(store(builder, verdict)).count("4.600 s") == 1
 
 
 def test_a_threshold_line_marks_a_lower_bound(store):

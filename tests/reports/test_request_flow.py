@@ -73,7 +73,7 @@ def test_crash_between_two_messages_has_its_own_line():
     run = shop().fault(10, 20, "pause", targets=["db"]).fault(115, 118, targets=["worker-1"])
     add_payment(run, 110)
     add_payment(run, 130)
-    assert lines_of(run)[4] == "x worker-1 was killed at 0.115 s"
+    assert lines_of(run)[4] == "x worker-1 crashes at 0.115 s"
 
 
 @pytest.mark.parametrize("request_id", ["A", "chosen"])

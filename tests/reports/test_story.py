@@ -1,4 +1,4 @@
-"""The story of a run: the opening of its report, which names the system, faults, leader changes and outages.
+"""The story of a run: the opening of its report, which gives the verdict, the system and the key metrics.
 
 Each test builds a recording by hand, with times in milliseconds, and compares the sentences word by word.
 """
@@ -34,17 +34,6 @@ def add_workload(builder, outage_ms=range(0)):
     return builder
 
 
-def test_leader_crash_names_successor_and_outage(store):
-    builder = add_workload(RunBuilder(), outage_ms=range(FAULT_START_MS, FAULT_START_MS + 150))
-    builder.event(1, "n2", "became_leader", term=1)
-    builder.fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n2"])
-    builder.event(FAULT_START_MS + 120, "n1", "became_leader", term=2)
-    assert story_of(store(builder, PASS)).narrative == (
-        "n2, the leader, was killed at 1.000 s. n1 took over after 120 ms."
-        " Clients got no successful answer for up to 152 ms. n2 restarted at 2.000 s."
-    )
-
-
 def run_with_isolated_node():
     """Return a run in which a partition isolates n3, whose clients get no answer until it heals."""
     builder = RunBuilder(leader_event=None)
@@ -54,11 +43,6 @@ def run_with_isolated_node():
         builder.call(at_ms, took_ms=2, node="n1")
         builder.call(at_ms, took_ms=2, node="n3", outcome=REFUSED if is_isolated else "ok")
     return builder
-
-
-def test_unavailable_side_is_named(store):
-    story = story_of(store(run_with_isolated_node(), PASS))
-    assert story.narrative.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
 
 
 def test_sides_do_not_hide_other_faults(store):
@@ -84,11 +68,6 @@ def test_unsent_operations_are_shown(store):
     assert [(metric.name, metric.value) for metric in metrics] == [("availability", "50.0 %"), ("not sent", "1")]
 
 
-def test_final_restart_is_explained(store):
-    builder = RunBuilder().call(at_ms=10, took_ms=5).fault(FAULT_START_MS, LOAD_END_MS, "crash", targets=["n3"])
-    assert "chaosctl restarted it for the final reads" in story_of(store(builder, PASS)).narrative
-
-
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
 def test_availability_mentions_startup(store, failed_until_ms):
     builder = add_workload(RunBuilder(), outage_ms=range(failed_until_ms))
@@ -98,56 +77,6 @@ def test_availability_mentions_startup(store, failed_until_ms):
     availability = story_of(store(builder, PASS)).metrics[0]
     mentions_startup = "before 100 % (ready at 0.202 s)" in availability.note
     assert mentions_startup == (failed_until_ms > 0)
-
-
-@pytest.mark.parametrize(
-    ("fault", "expected"),
-    [
-        ({"kind": "crash", "targets": ["n3"]}, "n3 was killed at 1.000 s and restarted at 2.000 s."),
-        ({"kind": "pause", "targets": ["n1", "n3"]}, "n1 and n3 were paused from 1.000 s to 2.000 s."),
-        ({"kind": "partition", "groups": [["n1", "n2"], ["n3"]]}, "A partition isolated n3 from 1.000 s to 2.000 s."),
-        (
-            {"kind": "loss", "details": {"from": ["n1", "n2", "n3"], "to": ["n1", "n2", "n3"], "probability": 0.5}},
-            "50 % of the messages between nodes were lost from 1.000 s to 2.000 s.",
-        ),
-        (
-            {"kind": "delay", "details": {"match": {"message": "vote", "from": "leader", "count": 1}, "amount": "2s"}},
-            'One "vote" message from the leader was delayed by 2 s.',
-        ),
-    ],
-)
-def test_fault_sentence(store, fault, expected):
-    builder = add_workload(RunBuilder(leader_event=None))
-    builder.fault(FAULT_START_MS, FAULT_END_MS, **fault)
-    assert story_of(store(builder, PASS)).narrative == expected
-
-
-@pytest.mark.parametrize(
-    ("delay", "expected"),
-    [
-        ({"amount": {"random": ["100ms", "300ms"]}}, "100 ms to 300 ms"),
-        ({"latency": {"distribution": "exponential", "mean": "5ms"}}, "5 ms on average"),
-        ({"latency": {"distribution": "pareto", "min": "5ms"}}, "at least 5 ms"),
-    ],
-)
-def test_random_delay_is_described_by_its_distribution(store, delay, expected):
-    builder = add_workload(RunBuilder(leader_event=None))
-    builder.fault(FAULT_START_MS, FAULT_END_MS, "delay", details={"match": {"count": 1}, **delay})
-    assert story_of(store(builder, PASS)).narrative == f"One message was delayed by {expected}."
-
-
-def test_fault_without_effect_is_marked(store):
-    builder = add_workload(RunBuilder(leader_event=None))
-    builder.fault(FAULT_START_MS, FAULT_END_MS, "delay", name="late", details={"amount": "5ms"})
-    builder.recording.faults[-1].touched = 0
-    assert story_of(store(builder, PASS)).narrative == 'Fault "late" had no effect.'
-
-
-def test_many_faults_are_counted(store):
-    builder = add_workload(RunBuilder(leader_event=None))
-    for at_ms, kind in ((1000, "crash"), (2000, "pause"), (3000, "crash"), (4000, "crash")):
-        builder.fault(at_ms, at_ms + 100, kind, targets=["n1"])
-    assert story_of(store(builder, PASS)).narrative == "4 faults ran: 3 crashes, 1 pause."
 
 
 def test_expected_failure_comes_first_and_is_not_red(store):
@@ -220,83 +149,6 @@ def test_unknown_reasons_are_truncated(store, count, last):
     reasons = story_of(run).reasons
     assert reasons[:3] == ("a", "b", "c")
     assert reasons[-1].startswith(last)
-
-
-TAKEOVER_MS = FAULT_START_MS + 220
-
-
-def run_with_isolated_leader():
-    """Return a run in which a partition isolates n3, the leader of term 1."""
-    builder = add_workload(RunBuilder()).event(1, "n3", "became_leader", term=1)
-    return builder.fault(FAULT_START_MS, FAULT_END_MS, "partition", groups=[["n3"], ["n1", "n2"]])
-
-
-@pytest.mark.parametrize(
-    ("stepped_down_ms", "expected"),
-    [
-        (FAULT_START_MS + 182, "n3 stepped down after 182 ms. n1 took over after 220 ms."),
-        (FAULT_START_MS + 400, "n1 took over after 220 ms. n3 stepped down after 400 ms."),
-        (FAULT_END_MS + 10, "n3 kept leading its side. n1 took over the other side after 220 ms."),
-        (None, "n3 kept leading its side. n1 took over the other side after 220 ms."),
-    ],
-)
-def test_leader_that_stepped_down_did_not_keep_leading(store, stepped_down_ms, expected):
-    builder = run_with_isolated_leader()
-    builder.event(TAKEOVER_MS, "n1", "became_leader", term=2)
-    if stepped_down_ms:
-        builder.event(stepped_down_ms, "n3", "stepped_down", term=1)
-    builder.recording.events.sort(key=lambda event: event.time)
-
-    isolated = "A partition isolated n3, the leader, from 1.000 s to 2.000 s."
-    assert story_of(store(builder, PASS)).narrative == f"{isolated} {expected}"
-
-
-@pytest.mark.parametrize(
-    ("answer", "expected", "had_two_leaders"),
-    [("stepped_down", "n3 could not be asked", False), ("leader_confirmed", "n3 kept leading", True)],
-)
-def test_unreachable_leader_needs_later_confirmation(store, answer, expected, had_two_leaders):
-    builder = run_with_isolated_leader()
-    builder.event(FAULT_START_MS + 100, "n3", "leader_silent", term=1)
-    builder.event(TAKEOVER_MS, "n1", "became_leader", term=2)
-    builder.event(FAULT_END_MS + 10, "n3", answer, term=1)
-
-    run = store(builder, PASS)
-    assert expected in story_of(run).narrative
-    assert any(row.value for row in run.metrics["dual-leader-time"].values) == had_two_leaders
-
-
-def test_replaced_successor_is_mentioned(store):
-    builder = run_with_isolated_leader()
-    builder.event(TAKEOVER_MS, "n1", "became_leader", term=2)
-    builder.event(TAKEOVER_MS + 20, "n1", "stepped_down", term=2)
-    builder.event(1500, "n2", "became_leader", term=3)
-
-    expected = "n1 took over the other side after 220 ms. n2 replaced n1 at 1.500 s."
-    assert story_of(store(builder, PASS)).narrative.endswith(expected)
-
-
-def test_slow_answers_are_not_an_outage(store):
-    builder = RunBuilder(leader_event=None).fault(FAULT_START_MS, FAULT_END_MS, "crash", targets=["n3"])
-    for at_ms in range(0, FAULT_START_MS, 100):
-        builder.call(at_ms, took_ms=5)
-    builder.call(FAULT_START_MS, took_ms=700)
-    for at_ms in range(FAULT_START_MS + 700, LOAD_END_MS, 100):
-        builder.call(at_ms, took_ms=5)
-
-    assert story_of(store(builder, PASS)).narrative.endswith("Clients waited up to 700 ms for answers.")
-
-
-def test_faults_are_in_time_order(store):
-    builder = add_workload(RunBuilder()).event(1, "n2", "became_leader", term=1)
-    builder.fault(1000, 4000, "crash", targets=["n2"])
-    builder.fault(1100, 1500, "pause", targets=["n3"])
-    builder.event(1200, "n1", "became_leader", term=2)
-    builder.fault(3000, 3500, "pause", targets=["n3"])
-    assert story_of(store(builder, PASS)).narrative == (
-        "n2, the leader, was killed at 1.000 s. n3 was paused from 1.100 s to 1.500 s. n1 took over at 1.200 s."
-        " n3 was paused from 3.000 s to 3.500 s. n2 restarted at 4.000 s."
-    )
 
 
 @pytest.mark.parametrize(("at_ms", "fault"), [(1050, "n1 at 1.000 s"), (2500, "n2 at 2.000 s"), (500, "none active")])

@@ -22,6 +22,7 @@ from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, findings_text, summary
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.evidence import Explanation, explain_checks
+from chaosctl.reports.facts import fact_rows, facts_of
 from chaosctl.reports.html import plots, timeline
 from chaosctl.reports.html.messages import MessageDiagram, message_diagrams
 from chaosctl.reports.html.sequence import sequence_diagram
@@ -72,6 +73,7 @@ def _run_page(run: StoredRun) -> str:
         baseline_text=baseline_text,
         run=run,
         story=story,
+        facts=fact_rows(run, facts_of(run)),
         request=sequence_diagram(flow) if flow else None,
         summary=summary,
         symbols=UNICODE,

@@ -1,0 +1,185 @@
+"""What happened in a run, as one line per fact: faults, leaders, outages and losses.
+
+    0.150 s  n2 leads (term 1)
+    1.000 s  n2 (leader) crashes
+    1.000 s  clients are not served for 120 ms
+    1.103 s  n4 leads (term 2)
+    1.131 s  clients are served again
+    2.000 s  n2 restarts
+
+Each line is true on its own, and can be recomputed from the files of the run. No line says that one fact caused
+another. All text is printable, but not yet escaped for HTML or Markdown.
+"""
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.history.events import node_events
+from chaosctl.history.leadership import known_until_ns, leader_at, terms_of
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import FaultRow
+from chaosctl.history.stored_run import StoredRun
+from chaosctl.metrics.consistency import lost_writes
+from chaosctl.metrics.demand import demand_of
+from chaosctl.metrics.outages import Outage, outages_of
+from chaosctl.reports.fault_text import fault_clause
+from chaosctl.reports.formatting import span_text, time_text
+from chaosctl.reports.link_fault_text import message_limit
+from chaosctl.reports.metric_values import overall_value
+from chaosctl.reports.node_names import name_nodes
+from chaosctl.reports.story import run_argument
+from chaosctl.text import plural, printable
+
+MAX_FACTS = 20
+"""Lines in a report without `--all`."""
+
+LEFT_OUT = "..."
+"""Stands in place of a time in the row that counts the facts which are left out."""
+
+MIN_OUTAGE_S = 0.05
+"""Shorter outages are not listed."""
+
+
+class Fact(NamedTuple):
+    """Something that happened, and when."""
+
+    time_ns: int
+    text: str
+
+
+def facts_of(run: StoredRun) -> list[Fact]:
+    """Return all facts of a run in order of time."""
+    recording = run.recording
+    facts = [*_faults(recording), *_leaders(recording), *_outages(recording), *_network_loss(run), *_lost_writes(run)]
+    return sorted((Fact(time_ns, printable(text)) for time_ns, text in facts), key=attrgetter("time_ns"))
+
+
+def fact_rows(run: StoredRun, facts: list[Fact], limit: int = MAX_FACTS) -> list[tuple[str, str]]:
+    """Return at most `limit` rows of time and text. If facts are left out, the last row says where they are."""
+    rows = [(time_text(fact.time_ns), fact.text) for fact in facts[:limit]]
+    if len(facts) > limit:
+        rows[-1] = (LEFT_OUT, f"{len(facts) - limit + 1} more facts: chaosctl report --all {run_argument(run)}")
+    return rows
+
+
+def _faults(recording: Recording) -> Iterator[Fact]:
+    """Yield the start of each fault, and its end unless it took no time."""
+    starts = {row.occurrence: row for row in recording.faults if row.phase == "applied"}
+    if not starts:
+        yield Fact(0, "no fault starts in this run")
+    ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
+    first_hits_ns = _first_hits_ns(recording, {number for number, row in starts.items() if message_limit(row)})
+
+    active = Counter[tuple[str, str]]()  # By kind of fault and node.
+    for row in recording.faults:
+        start = starts.get(row.occurrence)
+        if start is None or row.phase not in ("applied", "healed"):
+            continue
+        for node in start.targets:
+            active[row.kind, node] += 1 if row is start else -1
+
+        if row.occurrence in ineffective:
+            if row is start:
+                yield Fact(row.time, f'fault "{row.name}" starts, but affects nothing')
+        elif row is start:
+            time_ns = max(row.time, first_hits_ns.get(row.occurrence, row.time))
+            term = leader_at(terms_of(recording), time_ns)
+            yield Fact(time_ns, fault_clause(row, recording.info.nodes, term.node if term else None))
+        elif row.kind == "crash" or (row.time > start.time and not message_limit(start)):
+            yield Fact(row.time, _describe_end(start, active))
+
+
+def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int]:
+    """Return when the first message that each of these faults hit was sent. A fault may wait long for its message."""
+    message_ids: dict[int, int] = {}
+    for row in recording.messages() if occurrences else ():
+        for occurrence in occurrences.intersection(row.faults):
+            message_ids.setdefault(occurrence, row.id)
+    # The row that names a fault is that of the arrival, which a delay has moved.
+    wanted = set(message_ids.values())
+    rows = recording.messages() if wanted else ()
+    sent_ns = {row.id: row.time for row in rows if row.id in wanted and row.status == "sent"}
+    return {occurrence: sent_ns[number] for occurrence, number in message_ids.items() if number in sent_ns}
+
+
+def _describe_end(start: FaultRow, active: Counter[tuple[str, str]]) -> str:
+    """Describe the end of a fault. A node stays down or paused while another `active` fault holds it."""
+    freed = [node for node in start.targets if not active[start.kind, node] and not active["crash", node]]
+    if freed and start.kind in ("crash", "pause"):
+        verb = "restart" if start.kind == "crash" else "resume"
+        return f"{name_nodes(freed)} {verb}{'s' if len(freed) == 1 else ''}"
+    subject = f"the {start.kind}" if start.name == start.kind else f'{start.kind} "{start.name}"'
+    return f"{subject} {'heals' if start.kind == 'partition' else 'ends'}"
+
+
+def _leaders(recording: Recording) -> Iterator[Fact]:
+    """Yield the start of every term, and its end if the leader stepped down or fell silent."""
+    event = recording.info.stepped_down_event
+    resignations = {(row.node, row.time) for row in node_events(recording, event)} if event else set()
+    for term in terms_of(recording):
+        yield Fact(term.start_ns, f"{term.node} leads (term {term.term})" if term.term else f"{term.node} leads")
+        if (silent_ns := known_until_ns(recording, term)) < term.end_ns:
+            yield Fact(silent_ns, f"{term.node} no longer answers whether it leads")
+        if (term.node, term.end_ns) in resignations:
+            yield Fact(term.end_ns, f"{term.node} steps down")
+
+
+def _outages(recording: Recording) -> Iterator[Fact]:
+    """Yield the worst outage between the start of a fault and the next: of each side, or else of the whole system.
+
+    That is an outage of all operations, unless one kind alone was unserved for more than twice as long.
+    """
+    demand = demand_of(recording)
+    phases = demand.phases
+    fault_starts_ns = sorted(fault.start_ns for fault in phases.faults)
+    worst: dict[object, Outage] = {}
+    for f in ("", *sorted({call.invoked.f for call in demand.calls})):
+        for outage in outages_of(recording, f):
+            is_told_by_side = not outage.side and any(phases.side_at(n, outage.start_ns) for n in recording.info.nodes)
+            if outage.seconds >= MIN_OUTAGE_S and not is_told_by_side:
+                key = (bisect_right(fault_starts_ns, outage.start_ns), outage.side)
+                worst[key] = max(worst.get(key, outage), outage, key=lambda one: one.seconds * (1 if one.f else 2))
+
+    answers: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
+    for outage in worst.values():
+        subject = f'"{outage.f}" operations' if outage.f else "clients"
+        if outage.side:
+            nodes = [node for node in recording.info.nodes if node in outage.side.nodes]
+            subject += f" {'at' if outage.f else 'of'} {name_nodes(nodes)}"
+        yield Fact(outage.start_ns, f"{subject} are not served for {span_text(outage.seconds)}")
+        if outage.next_answer_ns is not None:
+            answers[Fact(outage.next_answer_ns, f"{subject} are served again")] = None
+    yield from answers
+
+
+def _network_loss(run: StoredRun) -> Iterator[Fact]:
+    """Yield the loss that the table `[network]` of the experiment causes, without any fault."""
+    if not run.recording.info.is_lossy:
+        return
+    if run.metadata.get("mechanism") == "packets":  # No file has the single packets.
+        yield Fact(0, "[network] loses packets at random throughout the run")
+    losses_ns = [row.time for row in run.recording.messages() if row.why == "loss" and not row.faults]
+    if losses_ns:
+        messages = f"{len(losses_ns)} {plural(len(losses_ns), 'message')}"
+        yield Fact(losses_ns[0], f"[network] loses {messages}{_until(losses_ns)}")
+
+
+def _lost_writes(run: StoredRun) -> Iterator[Fact]:
+    """Yield when the writes that are lost were made, and when nodes reported that they dropped writes."""
+    measured = overall_value(run, "lost-writes")
+    if measured is None or not measured.value:
+        return
+    times_ns = sorted(write.time_ns for write in lost_writes(run.recording).writes)
+    if times_ns:
+        count = f"{'at least ' if measured.is_lower_bound else ''}{len(times_ns)}"
+        writes = "write that is" if len(times_ns) == 1 else "writes that are"
+        yield Fact(times_ns[0], f"clients make {count} {writes} later lost{_until(times_ns)}")
+    for row in node_events(run.recording, "discarded"):
+        yield Fact(row.time, f"{row.node} discards writes and adopts the data of another node")
+
+
+def _until(times_ns: list[int]) -> str:
+    return f", the last at {time_text(times_ns[-1])}" if len(times_ns) > 1 else ""

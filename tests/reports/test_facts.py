@@ -1,0 +1,283 @@
+"""The timeline of facts: every line is true, and no fault, leader or loss is missing.
+
+`Files` recomputes the lines from the folder of a run with nothing but `json`. The other tests build recordings by hand,
+with times in milliseconds, for what the built-in experiments do not show.
+"""
+
+import gzip
+import io
+import json
+import re
+from collections import Counter
+
+import pytest
+from rich.console import Console
+
+from chaosctl.cli.plans import run_one
+from chaosctl.history.stored_run import read_run
+from chaosctl.reports import markdown, screen, terminal
+from chaosctl.reports.facts import MAX_FACTS, facts_of
+from chaosctl.reports.html import page
+from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
+from tests.metrics.run_builder import MS, RunBuilder
+from tests.reports.test_story import PASS, REFUSED, add_workload
+
+BUILT_IN = [
+    name
+    for name, path in EXPERIMENTS.items()
+    if not path.is_relative_to(HERE) and not re.search('= "(redis|postgresql|mariadb)"', text_of(name))
+]
+"""The built-in experiments that need no server."""
+SAMPLE = ("raft-election/leader-crash", "split-brain/two-three-both-serve", "two-phase-commit/log-after-send")
+NEVER = 2**62
+
+FAULT_WORDS = {
+    "crash": "crash",
+    "pause": "paused",
+    "partition": "partition",
+    "delay": "delayed|held back",
+    "loss": "lost",
+    "duplicate": "twice",
+    "reorder": "reordered",
+    "bandwidth": "limited",
+    "disconnect": "connections",
+}
+"""What the first line of a fault says, if that is not the name of its kind."""
+
+
+class Files:
+    """The plain rows of a run, and what follows from them."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.info = json.loads((folder / "run.json").read_text())["declared"]
+        self.events = self.rows("events.jsonl.gz")
+        self.faults = self.rows("faults.jsonl")
+        self.calls = []
+        open_calls = {}
+        for row in self.rows("history.jsonl"):
+            if row["type"] == "invoke":
+                due = row["time"] - row.get("waited", 0)
+                open_calls[row["process"]] = row | {"due": due, "end": due + round(self.info["timeout"] * 1e9)}
+                self.calls.append(open_calls[row["process"]])
+            else:
+                call = open_calls.pop(row["process"])
+                call["is_in_time"] = (row["type"] == "ok" or row.get("refused")) and row["time"] <= call["end"]
+                call["end"] = min(row["time"], call["end"])
+                call["completed"] = row["time"]
+        self.calls = [call for call in self.calls if not call.get("final") and not call.get("probe")]
+
+    def rows(self, name):
+        with (gzip.open if name.endswith(".gz") else open)(self.folder / name) as file:
+            return [json.loads(line) for line in file]
+
+    def leader_lines(self):
+        """Return the exact lines about leaders."""
+        lines, leaders, dead = [], set(), set()
+        for row in self.events:
+            node, fields = row["node"], row.get("fields", {})
+            if row["event"] in ("killed", "exited"):
+                leaders.discard(node)
+                dead.add((node, fields.get("incarnation", row.get("incarnation", 0))))
+            elif row["event"] == self.info["leader_event"] and (node, row.get("incarnation", 0)) not in dead:
+                leaders.add(node)
+                term = fields.get("term", fields.get("epoch"))
+                lines.append((row["time"], f"{node} leads (term {term})" if term else f"{node} leads"))
+            elif row["event"] == self.info["stepped_down_event"] and node in leaders:
+                leaders.remove(node)
+                lines.append((row["time"], f"{node} steps down"))
+        return lines
+
+    def loss_lines(self):
+        """Return the exact line about messages that no fault lost."""
+        rows = self.rows("messages.jsonl.gz")
+        times = [row["time"] for row in rows if row.get("why") == "loss" and not row.get("faults")]
+        if len(times) > 1:
+            return [(times[0], f"[network] loses {len(times)} messages, the last at {times[-1] / 1e9:.3f} s")]
+        return [(time, "[network] loses 1 message") for time in times]
+
+    def fault_patterns(self):
+        """Yield a time and a regular expression for each line that the faults must have."""
+        starts = [row for row in self.faults if row["phase"] == "applied"]
+        ends = {row["occurrence"]: row for row in self.faults if row["phase"] == "healed"}
+        if not starts:
+            yield 0, "no fault starts"
+        for start in starts:
+            end, kind = ends[start["occurrence"]], start["kind"]
+            if not end.get("touched"):
+                yield start["time"], f'"{start["name"]}" starts, but affects nothing'
+            elif start.get("details", {}).get("match", {}).get("count"):
+                messages = self.rows("messages.jsonl.gz")
+                hit = next(row["id"] for row in messages if start["occurrence"] in row.get("faults", ()))
+                yield next(row["time"] for row in messages if row["id"] == hit), FAULT_WORDS[kind]
+            else:
+                named = min(start["groups"], key=len) if start.get("groups") else []
+                named = start["targets"] if kind in ("crash", "pause") else named
+                nodes = "".join(rf"(?=.*\b({node}|\d+ nodes)\b)" for node in named)
+                yield start["time"], f"{nodes}.*({FAULT_WORDS.get(kind, kind)})"
+                if kind == "crash" or end["time"] > start["time"]:
+                    verb = {"crash": "restart", "pause": "resume"}.get(kind)
+                    yield end["time"], f"{nodes}.* {verb}s?$" if verb else f"{kind}.* (ends|heals)$"
+
+    def check_outage(self, time, f, nodes, length):
+        """Check "not served for `length`", or "served again" if there is no length."""
+        calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["node"] in nodes)]
+        answers = [call["end"] for call in calls if call.get("is_in_time")]
+        if length is None:
+            assert time in answers
+            return
+        next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
+        fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
+        waiting = [call for call in calls if call["due"] < next_answer and call["end"] >= time]
+        failed = [call for call in waiting if not call.get("is_in_time")]
+        outlasting = [call for call in waiting if any(call["due"] < end <= call["end"] for end in fault_ends)]
+        assert any(call["due"] <= time for call in failed + outlasting), "it begins with an unserved operation"
+
+        # An outage ends with an unserved operation or an answer. That of a side may end with a partition.
+        ends = [min(call["end"], next_answer) for call in failed + outlasting]
+        ends += [row["time"] for row in self.faults if nodes and row["time"] <= next_answer]
+        assert any(end - time == pytest.approx(length, rel=0.006) for end in ends)
+        if not nodes:
+            last_failure = max((min(call["end"], next_answer) for call in failed if call["due"] >= time), default=time)
+            assert length >= 0.994 * (last_failure - time)
+
+    def check_lost_writes(self, time, count):
+        lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]
+        assert count == next(value["value"] for value in lost if value["phase"] == "all")
+        acknowledgements = [row["time"] for row in self.events if row["event"] == "message_acknowledged"]
+        assert time in (acknowledgements or [call.get("completed") for call in self.calls])
+
+
+def check_every_line(folder):
+    """Strike out each line that the files confirm. None may be missing, and none may remain."""
+    files = Files(folder)
+    facts = facts_of(read_run(folder))
+    assert [time for time, _ in facts] == sorted(time for time, _ in facts)
+
+    exact = Counter(files.leader_lines() + files.loss_lines())
+    assert not exact - Counter(facts)
+    lines = list((Counter(facts) - exact).elements())
+    for time, pattern in files.fault_patterns():
+        matching = [line for line in lines if line.time_ns == time and re.search(pattern, line.text)]
+        assert matching, f"no line at {time} has {pattern}"
+        lines.remove(matching[0])
+        for node in re.findall(r"(\w+) \(leader\)", matching[0].text):
+            said = [text for at, text in files.leader_lines() if at <= time and text.startswith(f"{node} ")]
+            assert " leads" in said[-1]
+
+    for time, text in lines:
+        outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (\S+) (m?s))'
+        if match := re.fullmatch(outage, text):
+            f, nodes, number, unit = match.groups()
+            length = number and float(number) * {"ms": 1e6, "s": 1e9}[unit]
+            files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
+        elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
+            files.check_lost_writes(time, int(match[1]))
+        else:
+            node = text.removesuffix(" discards writes and adopts the data of another node")
+            assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
+    outages = json.loads((folder / "metrics.json").read_text()).get("longest-unavailability", {"values": []})["values"]
+    longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
+    assert longest_s < 0.1 or any(" not served " in text for _, text in facts)
+    return [text for _, text in facts]
+
+
+def simulate_into(folder, experiment, overrides=()):
+    return run_one(plan_of(text_of(experiment), overrides=list(overrides)), folder, simulate=True).folder
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[] if name in SAMPLE else [pytest.mark.conformance]) for name in BUILT_IN]
+)
+def test_every_line_follows_from_the_files(name, tmp_path):
+    check_every_line(simulate_into(tmp_path, name))
+
+
+def test_loss_of_the_network_is_listed(tmp_path):
+    lines = check_every_line(simulate_into(tmp_path, "raft-election/leader-crash", ["network.loss=0.05"]))
+    assert any(line.startswith("[network] loses") for line in lines)
+
+
+def lines_of(run):
+    return [f"{time_ns // MS} {text}" for time_ns, text in facts_of(run)]
+
+
+def test_leader_crash_lists_successor_and_outage(store):
+    builder = add_workload(RunBuilder(), outage_ms=range(1000, 1150)).event(1, "n2", "became_leader", term=1)
+    builder.fault(1000, 2000, "crash", targets=["n2"]).event(1120, "n1", "became_leader", term=2)
+    assert lines_of(store(builder, PASS)) == [
+        "1 n2 leads (term 1)",
+        "1000 n2 (leader) crashes",
+        "1000 clients are not served for 142 ms",
+        "1120 n1 leads (term 2)",
+        "1152 clients are served again",
+        "2000 n2 restarts",
+    ]
+
+
+def test_outage_of_one_operation_on_one_side_names_both(store):
+    builder = add_workload(RunBuilder()).fault(1000, 2000, "partition", groups=[["n1", "n2"], ["n3"]])
+    for at_ms in range(0, 3000, 100):
+        builder.call(at_ms, 2, REFUSED if 1000 <= at_ms < 2000 else "ok", node="n3", f="write")
+        builder.call(at_ms, 2, node="n3")
+    assert lines_of(store(builder, PASS)) == [
+        "1000 a partition isolates n3",
+        '1000 "write" operations at n3 are not served for 902 ms',
+        "2000 the partition heals",
+        '2002 "write" operations at n3 are served again',
+    ]
+
+
+def test_node_restarts_only_after_its_last_crash(store):
+    builder = RunBuilder().fault(1000, 3000, targets=["n1"]).fault(1500, 2000, targets=["n1", "n2"])
+    builder.recording.faults.sort(key=lambda row: row.time)
+    assert lines_of(store(builder, PASS))[2:] == ["2000 n2 restarts", "3000 n1 restarts"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "details", "expected"),
+    [
+        ("loss", {"from": ["n1", "n2"], "to": ["n1", "n2"], "probability": 0.5}, "50 % of the messages between n1 and"),
+        (
+            "delay",
+            {"match": {"message": "vote", "from": "leader", "count": 1}},
+            'one "vote" message from the leader is',
+        ),
+        ("delay", {"amount": {"random": ["100ms", "300ms"]}}, "are delayed by 100 ms to 300 ms"),
+        ("delay", {"latency": {"distribution": "exponential", "mean": "5ms"}}, "delayed by 5 ms on average"),
+        ("delay", {"latency": {"distribution": "pareto", "min": "5ms"}}, "delayed by at least 5 ms"),
+    ],
+)
+def test_link_fault_is_described_by_its_settings(store, kind, details, expected):
+    assert expected in lines_of(store(RunBuilder().fault(1000, 2000, kind, details=details), PASS))[0]
+
+
+def test_fault_without_effect_is_marked(store):
+    builder = RunBuilder().fault(1000, 2000, "delay", name="late", touched=0)
+    assert lines_of(store(builder, PASS)) == ['1000 fault "late" starts, but affects nothing']
+
+
+@pytest.mark.parametrize(("answer", "had_two_leaders"), [("stepped_down", False), ("leader_confirmed", True)])
+def test_unreachable_leader_needs_later_confirmation(store, answer, had_two_leaders):
+    builder = RunBuilder().event(1, "n3", "became_leader", term=1).event(1100, "n3", "leader_silent", term=1)
+    run = store(builder.event(1220, "n1", "became_leader", term=2).event(2010, "n3", answer, term=1), PASS)
+    assert ("1100 n3 no longer answers whether it leads" in lines_of(run)) != had_two_leaders
+    assert any(row.value for row in run.metrics["dual-leader-time"].values) == had_two_leaders
+
+
+def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
+    builder = RunBuilder()
+    for at_ms in range(0, 6000, 20):
+        builder.fault(at_ms, at_ms + 10, targets=["n1"])
+    run = store(builder, PASS)
+
+    def printed(render, **options):
+        console = Console(file=io.StringIO(), width=100)
+        render(run, console, **options)
+        return console.file.getvalue()
+
+    for text in (printed(screen.render), printed(terminal.render), markdown.render(run), page.render(run)):
+        shown = len(re.findall("n1 (crashes|restarts)", text))
+        assert 0 < shown < MAX_FACTS
+        assert f"{600 - shown} more facts: chaosctl report --all " in text
+    assert printed(terminal.render, show_all=True).count("n1 restarts") == 300
