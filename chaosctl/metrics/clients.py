@@ -46,8 +46,8 @@ class Availability:
 class Operations:
     """Operations by result. The counts of the phases add up to the total, which includes the grace period.
 
-    The types are `ok`, `fail`, `info` (indeterminate), `after-fault` (answered only after its fault had ended) and
-    `late` (answered after its timeout). Final reads do not count, nor do failures while the cluster starts.
+    The types are `ok`, `refused` (a correct refusal), `fail`, `info` (indeterminate), `after-fault` (answered only
+    after its fault had ended) and `late` (after its timeout). Final reads and failures during the start do not count.
     """
 
     unit: ClassVar[str] = "operations"

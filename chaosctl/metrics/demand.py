@@ -36,8 +36,8 @@ WAITED_FACTOR = 2
 MAX_STARTUP_SHARE = 0.5
 """A system that gives no answer in this share of the duration is not starting. It is unavailable."""
 
-Result = Literal["ok", "after-fault", "late", "fail", "info"]
-"""How an operation ended: its outcome, or with an answer that came only after its fault or after its timeout."""
+Result = Literal["ok", "refused", "after-fault", "late", "fail", "info"]
+"""How an operation ended: its outcome, a correct refusal, or an answer only after its fault or after its timeout."""
 
 
 class Slice(NamedTuple):
@@ -104,10 +104,12 @@ class Demand:
         self._outlasting_indexes = {sample.call.invoked.index for sample in self.samples if sample.outlasted_fault}
 
     def result_of(self, call: Call) -> Result:
-        """Return an operation's outcome, unless it has an answer that lowers availability."""
+        """Return how an operation ended. Only "ok" and "refused" are served."""
         if call.invoked.index in self._outlasting_indexes:
             return "after-fault"
-        return "late" if call.is_answered and not call.is_in_time else call.outcome
+        if call.is_in_time:
+            return "ok" if call.outcome == "ok" else "refused"
+        return "late" if call.is_answered else call.outcome
 
     def is_unserved(self, call: Call) -> bool:
         """Return whether an operation got no answer in time, or only after its fault."""
