@@ -12,6 +12,9 @@ from itertools import pairwise
 from chaosctl.history.recording import Recording
 from chaosctl.metrics.demand import Sample, Slice, demand_of
 
+MIN_CHART_OPERATIONS = 10
+"""A chart over time of fewer operations would be almost empty, and reports leave it out."""
+
 
 @dataclass(frozen=True)
 class Window:
@@ -22,11 +25,16 @@ class Window:
     share: float | None
 
 
-def availability_windows(recording: Recording, count: int, side: str = "", node: str = "") -> list[Window]:
-    """Return the availability over time in `count` equal windows: of the whole system, one side or one node."""
+def availability_windows(
+    recording: Recording, count: int, side: str = "", node: str = "", length_ns: int = 0
+) -> list[Window]:
+    """Return the availability over time in `count` equal windows: of the whole system, one side or one node.
+
+    If `length_ns` sets the length of a window, the last one ends early, with the run.
+    """
     demand = demand_of(recording)
     run_ns = max(demand.phases.end_ns, 1)
-    edges_ns = [number * run_ns // count for number in range(count + 1)]
+    edges_ns = [min(run_ns, number * length_ns) or number * run_ns // count for number in range(count + 1)]
 
     due_weights = [0] * count
     available_weights = [0] * count

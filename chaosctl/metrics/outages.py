@@ -41,7 +41,7 @@ class LongestUnavailability:
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
-        """Return the longest outage of each slice. For the whole run, `extra` names its `f`, `side` and `start_ns`."""
+        """Return the longest outage of each slice. `extra` has its `f`, `side` and `start_ns`."""
         demand = demand_of(observed.recording)
         outages_by_slice = _outages_by_slice(observed.recording)
         values = []
@@ -53,7 +53,7 @@ class LongestUnavailability:
             longest = max(outages, key=attrgetter("seconds"), default=None)
 
             value = selection.measured_value(longest.seconds if longest else 0.0, samples=len(samples))
-            if longest and selection.phase == ALL:
+            if longest:
                 side = longest.side.name if longest.side else ""
                 value.extra = {"f": longest.f, "side": side, "start_ns": longest.start_ns}
             values.append(value)

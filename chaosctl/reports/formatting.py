@@ -16,7 +16,15 @@ from chaosctl.reports.symbols import Symbols
 from chaosctl.text import printable
 from chaosctl.units import NS_PER_S
 
-SLICE_LABELS = {"majority": "majority side", "minority": "minority side", "fail": "failed", "info": "indeterminate"}
+SLICE_LABELS = {
+    "majority": "majority side",
+    "minority": "minority side",
+    "fail": "failed",
+    "info": "indeterminate",
+    "refused": "correctly refused",
+    "after-fault": "answered after the fault",
+    "late": "answered too late",
+}
 """Display names of slices. A slice is the part of a metric for one side of a partition, or for one outcome.
 
 The outcome "info" is Jepsen's name for an operation whose client cannot know whether it took effect.

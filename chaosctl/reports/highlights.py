@@ -4,30 +4,41 @@
     takeover-time  0.103 s  threshold: at most 1 s
     detect-time    99.1 ms
 
-Availability comes first: the share of operations that were answered within their timeout. Two special lines may follow
-it: operations that were never sent, and how fast a broadcast spread. Then come the metrics that have a threshold, and
-last those that the experiment file lists in `highlight`.
+Availability comes first: the share of operations that were answered within their timeout, overall and by phase. Special
+lines may follow it: operations that were never sent or had to wait for the end of a fault, and how fast a broadcast
+spread. Then come the metrics that have a threshold, those that the experiment file lists in `highlight`, and the
+latency if it rose.
 
 A threshold is a limit that the experiment file sets on a metric. It covers the whole run unless it has a scope. A scope
 is a phase (before, during or after the faults), a side of a partition, or one kind of operation.
 """
 
 from collections import Counter
+from collections.abc import Iterator
 
 import msgspec
 
 from chaosctl.history.findings import ThresholdResult
-from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.records import NOT_SENT
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.metrics import depends_on_time
 from chaosctl.metrics.demand import demand_of
-from chaosctl.reports.formatting import PHASE_LABELS, format_bounds, format_rounded, join_nonempty, time_text
-from chaosctl.reports.metric_values import overall_value, unit_of
+from chaosctl.reports.formatting import (
+    PHASE_LABELS,
+    SLICE_LABELS,
+    format_bounds,
+    format_rounded,
+    join_nonempty,
+    time_text,
+)
+from chaosctl.reports.metric_values import outage_name, overall_value, unit_of
 from chaosctl.text import printable
 
 MAX_METRICS = 4
-"""Metrics that the opening shows."""
+"""Metrics that the opening shows, besides the waiting operations and the latency."""
+
+LATENCY_RISE = 2
+"""Latency rose if it is this many times as high during faults as without them."""
 
 PHASES = ("before", "faults", "after")
 
@@ -41,7 +52,7 @@ class Highlight(msgspec.Struct, frozen=True):
 
 
 def highlights_of(run: StoredRun) -> list[Highlight]:
-    """Return the first MAX_METRICS key metrics that have a value."""
+    """Return the first MAX_METRICS key metrics that have a value, and what shows that clients had to wait."""
     thresholds = run.verdict.thresholds if run.verdict else []
     for_whole_run = {threshold.metric: threshold for threshold in thresholds if not _has_scope(threshold)}
 
@@ -51,19 +62,15 @@ def highlights_of(run: StoredRun) -> list[Highlight]:
         _stable_latency(run),
     ]
 
-    # The note of the availability line shows its threshold for the whole run, or else those for phases and sides.
-    note_lists_phases = "availability" not in for_whole_run
-    for threshold in filter(_has_scope, thresholds):
-        is_already_shown = note_lists_phases and _is_in_availability_note(threshold)
-        if not is_already_shown:
-            candidates.append(_metric_highlight(run, threshold.metric, threshold))
+    scoped = [threshold for threshold in filter(_has_scope, thresholds) if not _is_in_availability_note(threshold)]
+    candidates += [_metric_highlight(run, threshold.metric, threshold) for threshold in scoped]
 
     # Metrics of the whole run follow, each once. Availability already has its line.
     names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
     candidates += [_metric_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
 
     measured = [highlight for highlight in candidates if highlight is not None]
-    return measured[:MAX_METRICS]
+    return [*measured[:MAX_METRICS], *_waiting_operations(run), *_risen_latency(run)]
 
 
 def _metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -77,18 +84,57 @@ def _metric_highlight(run: StoredRun, name: str, threshold: ThresholdResult | No
     elif (measured := overall_value(run, name)) is not None:
         number = measured.value
         is_lower_bound = measured.is_lower_bound
-        if name == "availability":
-            notes.append(_availability_note(run, measured))
     else:
         return None
     if number is None:
         return None
+    if name == "availability" and not (threshold and _has_scope(threshold)):
+        notes.append(_availability_note(run))
+    if name == "longest-unavailability":
+        notes.append(_outage_note(run, threshold))
+    notes = [join_nonempty("; ", *notes)]
 
     # A run is disturbed if a busy machine changed its timing. Metrics of time then describe the machine too.
     if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
         notes.insert(0, "disturbed," if any(notes) else "disturbed")
     prefix = ">= " if is_lower_bound else ""
-    return Highlight(printable(name), prefix + format_rounded(number, unit), printable(" ".join(notes)))
+    return Highlight(printable(name), prefix + format_rounded(number, unit), printable(join_nonempty(" ", *notes)))
+
+
+def _outage_note(run: StoredRun, threshold: ThresholdResult | None) -> str:
+    """Name the operation and side of the longest outage that a threshold covers, or of the whole run."""
+    scope = (threshold.phase, threshold.side or "", threshold.f or "") if threshold else ("all", "", "")
+    outages = run.metrics.values_of("longest-unavailability") if run.metrics else []
+    longest = next((value for value in outages if (value.phase, value.side or value.node, value.f) == scope), None)
+    if longest is None or not outage_name(longest):
+        return ""
+    return f"{outage_name(longest)}, from {time_text(longest.extra['start_ns'])}"
+
+
+def _waiting_operations(run: StoredRun) -> Iterator[Highlight]:
+    """Yield how many answers came only after their fault, if that explains a low availability during faults.
+
+    A few answers are under way at the end of almost any fault. They get no line unless they are 1 % of its operations.
+    """
+    waiting = run.metrics.find("operations", phase="faults", type="after-fault") if run.metrics else None
+    if waiting is not None and waiting.value and waiting.value >= waiting.samples / 100:
+        note = "in time, so available overall, but not during faults"
+        yield Highlight(SLICE_LABELS["after-fault"], f"{waiting.value:.0f}", note)
+
+
+def _risen_latency(run: StoredRun) -> Iterator[Highlight]:
+    """Yield the lowest percentile of latency that rose during faults, if one did."""
+    for name in ("latency-p50", "latency-p95", "latency-p99"):
+        measured = {phase: overall_value(run, name, phase) for phase in PHASES}
+        latencies = {phase: latency.value for phase, latency in measured.items() if latency and latency.value}
+        calm = "before" if "before" in latencies else "after"
+        if calm in latencies and latencies.get("faults", 0) >= LATENCY_RISE * latencies[calm]:
+            note = f"during faults; {calm} {format_rounded(latencies[calm], 'ms')}"
+            is_disturbed = run.verdict is not None and run.verdict.disturbance
+            yield Highlight(
+                name, format_rounded(latencies["faults"], "ms"), f"disturbed, {note}" if is_disturbed else note
+            )
+            return
 
 
 def _unsent_operations(run: StoredRun) -> Highlight | None:
@@ -140,31 +186,20 @@ def _is_in_availability_note(threshold: ThresholdResult) -> bool:
     return threshold.metric == "availability" and not threshold.f and is_overall_or_by_side
 
 
-def _availability_note(run: StoredRun, availability: MeasuredValue) -> str:
-    """Return what a reader needs to interpret the availability of the whole run."""
-    if availability.samples == 1:
-        return "of 1 operation"
-    return _availability_by_phase(run) or _startup_remark(run)
+def _availability_note(run: StoredRun) -> str:
+    """Describe availability by phase, and by side if there was a partition."""
+    overall = overall_value(run, "availability")
+    has_one_operation = overall is not None and overall.samples == 1
+    if not any(row.phase == "applied" for row in run.recording.faults):
+        return "of 1 operation" if has_one_operation else _startup_remark(run)
 
-
-def _availability_by_phase(run: StoredRun) -> str:
-    """Describe availability by phase, or by side if there was a partition. Return "" if there is only one value."""
-    majority = _availability_text(run, "majority side", phase="faults", side="majority")
-    minority = _availability_text(run, "minority side", phase="faults", side="minority")
-    during_faults = _availability_text(run, "during faults", phase="faults")
-    if majority and minority:
-        if all(row.groups for row in run.recording.faults if row.phase == "applied"):
-            return f"during faults: {majority}, {minority}"
-        # Sides exist only in partitions. Alone, they would hide what the other faults did.
-        return f"{during_faults}; in partitions: {majority}, {minority}"
-
-    phases = [
-        _availability_text(run, "before", phase="before"),
-        during_faults,
-        _availability_text(run, "after", phase="after"),
-    ]
-    measured = [text for text in phases if text]
-    return ", ".join(measured) if len(measured) > 1 else ""
+    during_faults = _availability_text(run, "during faults", phase="faults") or "no operation during faults"
+    if has_one_operation:
+        return f"of 1 operation, {during_faults}"
+    before, after = (_availability_text(run, phase, phase) for phase in ("before", "after"))
+    by_phase = join_nonempty(", ", before, during_faults, after)
+    sides = [_availability_text(run, f"{side} side", "faults", side) for side in ("majority", "minority")]
+    return f"{by_phase}; in partitions: {', '.join(sides)}" if all(sides) else by_phase
 
 
 def _availability_text(run: StoredRun, label: str, phase: str, side: str = "") -> str:

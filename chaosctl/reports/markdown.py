@@ -70,7 +70,7 @@ def _render_run(run: StoredRun) -> str:
     blocks = [
         *_opening_blocks(run),
         *_evidence_blocks(run),
-        _timeline_block(run),
+        *_timeline_blocks(run),
         *_metric_blocks(run),
         *_result_table("Thresholds", summary.threshold_lines(run)),
         *_result_table("Checks", summary.check_lines(run)),
@@ -117,10 +117,10 @@ def _result_table(title: str, results: list[ResultLine]) -> list[str]:
     return ["\n".join([f"### {title}", "", "| | | |", "|---|---|---|", *rows])]
 
 
-def _timeline_block(run: StoredRun) -> str:
+def _timeline_blocks(run: StoredRun) -> list[str]:
     rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, TIMELINE_COLUMNS, UNICODE)]
     has_leader = run.recording.info.leader_event is not None
-    return "### Timeline\n\n" + _code_block([*rows, legend(UNICODE, has_leader=has_leader)])
+    return ["### Timeline", _code_block([*rows, legend(UNICODE, has_leader=has_leader)])] if rows else []
 
 
 def _code_block(lines: Iterable[str]) -> str:
@@ -130,16 +130,16 @@ def _code_block(lines: Iterable[str]) -> str:
 
 
 def _metric_blocks(run: StoredRun) -> list[str]:
-    phases, rows = summary.metric_table(run, show_all=False)
+    phases, rows, notes = summary.metric_table(run, show_all=False)
     if not rows:
-        return []
+        return list(map(escape, notes))
     head = [
         f"### {summary.metrics_title(run).capitalize()}",
         "",
         f"| | {' | '.join(phases)} |",
         "|---|" + "---:|" * len(phases),
     ]
-    return ["\n".join([*head, *(_table_row([row.name, *row.values]) for row in rows)])]
+    return ["\n".join([*head, *(_table_row([row.name, *row.values]) for row in rows)]), *map(escape, notes)]
 
 
 def _evidence_blocks(run: StoredRun) -> list[str]:

@@ -2,6 +2,7 @@
 
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.stored_run import StoredRun
+from chaosctl.text import printable
 
 
 def overall_value(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:
@@ -14,6 +15,14 @@ def overall_value(run: StoredRun, metric: str, phase: str = "all", side: str = "
     outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
     measured = run.metrics.find(metric, phase=phase, side=side, type=outcome)
     return None if measured is None or measured.value is None else measured
+
+
+def outage_name(value: MeasuredValue | None) -> str:
+    """Return whose outage a value of `longest-unavailability` is: "deposit, majority side". Otherwise return ""."""
+    if value is None or not {"f", "side"} <= value.extra.keys():
+        return ""
+    operation, side = value.extra["f"], value.extra["side"]
+    return printable(f"{operation}, {side} side" if side else str(operation))
 
 
 def unit_of(run: StoredRun, metric: str) -> str:

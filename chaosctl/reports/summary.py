@@ -2,19 +2,20 @@
 
     metrics                      before   faults    after       all
     availability in 0.5 s         100 %     71 %    100 %   87.86 %
-    operations, ok                   88       71      150       210
+    operations, ok                   88       71      150       309
     operations, failed                0       29        0        29
 
 The metrics table has a column per phase: before, during and after the faults, and the whole run. It has a row per
 slice. A slice is the part of a metric for one side of a partition, or for one `type`, such as failed operations. A
-value or threshold with `f` set covers only the operation of that name, and has no row.
+value or threshold with `f` set covers only the operation of that name, and has no row. Neither has a slice that
+is 0 in every phase: a note below the table names such metrics.
 
 A threshold is a limit that the experiment file sets on a metric. All text is free of control characters, but not yet
 escaped for HTML or Markdown.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 import msgspec
 
@@ -24,6 +25,7 @@ from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.metrics import METRICS
+from chaosctl.metrics.demand import Result
 from chaosctl.reports.formatting import (
     SLICE_LABELS,
     format_bounds,
@@ -32,7 +34,7 @@ from chaosctl.reports.formatting import (
     time_text,
     with_deadline,
 )
-from chaosctl.reports.metric_values import unit_of
+from chaosctl.reports.metric_values import outage_name, overall_value, unit_of
 from chaosctl.text import printable
 
 PHASE_COLUMNS = ("before", "faults", "after", "all")
@@ -73,6 +75,8 @@ class MetricTable(NamedTuple):
 
     phases: tuple[str, ...]
     rows: list[MetricRow]
+    notes: list[str]
+    """Sentences to print below the table."""
 
 
 # Checks and thresholds.
@@ -134,14 +138,23 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     phases = PHASE_COLUMNS if has_faults else ("all",)
     metrics = run.metrics or RunMetrics()
     rows: list[MetricRow] = []
+    zeros: list[str] = []
     names = _metrics_in_registry_order(metrics) if show_all else main_metrics(run)
     for name in names:
         metric = metrics[name]
         values = [value for value in metric.values if not value.f and not value.node]
         if not show_all:
             values = [value for value in values if not value.side]
-        rows += _metric_rows(run, name, metric, values, phases)
-    return MetricTable(phases, rows)
+        for row in _metric_rows(run, name, metric, values, phases):
+            if set(row.values) - {"", format_metric(0, metric.unit)}:
+                rows.append(row)
+            elif any(row.values) and name != "operations":
+                zeros.append(row.name)
+
+    notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
+    if run.recording.info.grace and any(row.name.startswith("operations") for row in rows):
+        notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
+    return MetricTable(phases, rows, notes)
 
 
 def metrics_title(run: StoredRun) -> str:
@@ -194,16 +207,19 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
     return built_in + user_defined
 
 
-def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
-    """Return "operations, indeterminate" or "availability in 0.5 s, minority side"."""
+def _row_name(run: StoredRun, metric: str, value_type: str | None, side: str | None) -> str:
+    """Return "operations, failed", "availability in 0.5 s, minority side" or "longest-unavailability (write)"."""
     label = with_deadline(metric, {run.recording.info.timeout})
-    return printable(", ".join([label, *(SLICE_LABELS.get(part, part) for part in slices if part)]))
+    name = ", ".join([label, *(SLICE_LABELS.get(part, part) for part in (value_type, side) if part)])
+    worst = outage_name(overall_value(run, metric, side=side or "")).removesuffix(f", {side} side")
+    return printable(f"{name} ({worst})" if worst else name)
 
 
 def _slice_order(side_and_type: tuple[str, str]) -> tuple[str, int]:
-    """Sort by side, and then outcomes as ok, failed, indeterminate. Other types keep their order."""
+    """Sort by side, and then results from ok to indeterminate. Other types keep their order."""
     side, value_type = side_and_type
-    return side, {"ok": 0, "fail": 1, "info": 2}.get(value_type, 3)
+    results = get_args(Result)
+    return side, results.index(value_type) if value_type in results else len(results)
 
 
 def _format_cell(metric: MeasuredMetric, value: MeasuredValue | None) -> str:

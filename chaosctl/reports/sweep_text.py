@@ -18,7 +18,7 @@ This module also renders a sweep's progress line, and the result of `--check-det
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from textwrap import fill
+from textwrap import fill, wrap
 from typing import Any
 
 from chaosctl.experiment.values import toml_text
@@ -163,6 +163,17 @@ def is_shown_in_html(key_text: str) -> bool:
     return not key.slices
 
 
+def is_always_zero(metric: Mapping[str, Any]) -> bool:
+    """Return whether a metric was 0 with every seed. It then gets no row."""
+    return all(metric[quantile] == 0 for quantile in QUANTILES)
+
+
+def zeros_note(metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str]) -> str:
+    """Name those of the metrics `keys` that get no row, or return ""."""
+    labels = [metric_label(key) for key in keys if is_always_zero(metrics[key])]
+    return f"Zero with every seed: {', '.join(labels)}." if labels else ""
+
+
 def metric_label(key_text: str) -> str:
     """Turn a key such as "availability/faults/majority" into a row label."""
     key = MetricKey.parse(key_text)
@@ -222,7 +233,10 @@ def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iter
     yield line("metrics", quantiles)
     for key in keys:
         metric = metrics[key]
-        yield line(metric_label(key), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
+        if not is_always_zero(metric):
+            yield line(metric_label(key), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
+    if note := zeros_note(metrics, keys):
+        yield from wrap(note, width, break_on_hyphens=False)
 
     omitted = sum(map(_is_for_whole_run, metrics)) - len(keys)
     if omitted:

@@ -202,8 +202,11 @@ def _passed_checks(names: Sequence[str], symbols: Symbols, width: int) -> Render
 
 
 def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> RenderableType:
+    rows = timeline(run, width, symbols)
+    if not rows:
+        return Group()
     lines: list[RenderableType] = [_title("timeline")]
-    for row in timeline(run, width, symbols):
+    for row in rows:
         line = Text(f"{row.label}  ", no_wrap=True, overflow="crop")
         if row.kind == "availability":
             for sign in row.signs:
@@ -225,7 +228,7 @@ def _availability_style(sign: str, symbols: Symbols) -> str:
 
 def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> RenderableType:
     """Return the metrics by phase: the main ones, or all."""
-    phases, rows = summary.metric_table(run, show_all=show_all)
+    phases, rows, notes = summary.metric_table(run, show_all=show_all)
     values_width = 0
     for column, phase in enumerate(phases):
         cells = [phase, *(row.values[column] for row in rows)]
@@ -242,11 +245,12 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
         name = "\n".join(wrap(row.name, name_width))
         table.add_row(Text(name), *map(Text, row.values))
 
+    parts: list[RenderableType] = [table, *(Text(note, style="dim", overflow="fold") for note in notes)]
     omitted = len(run.metrics or {}) - summary.MAX_METRICS
     if show_all or omitted <= 0:
-        return Group(table, "")
+        return Group(*parts, "")
     hint = unwrapped_line(f"{omitted} more metrics: chaosctl report --all {run_argument(run)}", "dim")
-    return Group(table, hint, "")
+    return Group(*parts, hint, "")
 
 
 def _problem_section(run: StoredRun) -> RenderableType:

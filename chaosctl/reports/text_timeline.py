@@ -17,10 +17,11 @@ from typing import Literal
 
 import msgspec
 
+from chaosctl.history.calls import workload_calls
 from chaosctl.history.leadership import LeaderTerm, terms_of
 from chaosctl.history.phases import FaultPeriod, Phases
 from chaosctl.history.stored_run import StoredRun
-from chaosctl.metrics.availability_windows import availability_windows
+from chaosctl.metrics.availability_windows import MIN_CHART_OPERATIONS, availability_windows
 from chaosctl.reports.formatting import format_number
 from chaosctl.reports.symbols import Symbols
 from chaosctl.text import printable
@@ -58,7 +59,12 @@ class Axis(msgspec.Struct, frozen=True):
 
 
 def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
-    """Return rows that fit in `width` characters, including the label and two spaces after it."""
+    """Return rows that fit in `width` characters, including the label and two spaces after it.
+
+    A run with only a few operations has none. Its facts say all that they would show.
+    """
+    if len(workload_calls(run.recording)) < MIN_CHART_OPERATIONS:
+        return []
     phases = Phases.of(run.recording)
     faults = _faults_by_kind(phases.faults)
     sides = {f"{side} side": side for side in phases.named_sides}
@@ -79,7 +85,7 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
         rows.append(Row("leader", _leader_signs(terms_of(run.recording), axis, symbols), kind="leader"))
     rows.append(Row("", _ticks(axis), kind="axis"))
 
-    return [Row(_fit_label(row.label, label_width), row.signs, row.kind) for row in rows]
+    return [Row(_fit_label(row.label, label_width), row.signs, row.kind) for row in rows if row.signs.strip()]
 
 
 def legend(symbols: Symbols, *, has_leader: bool) -> str:

@@ -105,9 +105,15 @@ def test_node_output_is_escaped(open_page, store):
     assert browser.find_elements(By.TAG_NAME, "img") == []
 
 
+def with_enough_for_charts(builder):
+    for at_ms in range(5000, 6000, 100):
+        builder.call(at_ms, 5)
+    return builder
+
+
 def test_outcomes_differ_in_shape(open_page, store):
     builder = RunBuilder().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
-    browser = open_page(store(builder))
+    browser = open_page(store(with_enough_for_charts(builder)))
     points = [browser.find_element(By.CSS_SELECTOR, f"#operations .{kind} path") for kind in ("ok", "fail", "info")]
     # An SVG path begins with its position, "M x y". The rest is its shape.
     shapes = {point.get_attribute("d").lstrip("M0123456789. ") for point in points}
@@ -115,8 +121,10 @@ def test_outcomes_differ_in_shape(open_page, store):
 
 
 def test_latency_has_a_logarithmic_axis(open_page, store):
-    browser = open_page(store(RunBuilder().call(0, 1, "ok").call(200, 10, "ok").call(400, 100, "ok")))
-    fast, middle, slow = (point.rect["y"] for point in browser.find_elements(By.CSS_SELECTOR, "#operations .ok path"))
+    browser = open_page(store(with_enough_for_charts(RunBuilder().call(0, 1).call(200, 10).call(400, 100))))
+    fast, middle, slow, *_ = (
+        point.rect["y"] for point in browser.find_elements(By.CSS_SELECTOR, "#operations .ok path")
+    )
     assert fast - middle == pytest.approx(middle - slow, abs=1)
     label = browser.find_element(By.XPATH, "//*[@id='operations']/*[.='10 ms']").rect
     assert label["y"] < middle < label["y"] + label["height"]
@@ -124,7 +132,9 @@ def test_latency_has_a_logarithmic_axis(open_page, store):
 
 def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
     builder = RunBuilder().call(0, 5, "ok", node="n1").call(10, 5, "ok", node="n2").call(3000, 5, "info", node="n2")
-    rows = open_page(store(builder)).find_elements(By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text")
+    rows = open_page(store(with_enough_for_charts(builder))).find_elements(
+        By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text"
+    )
     assert [row.text for row in rows] == ["all nodes", "n2"]
 
 

@@ -5,6 +5,7 @@ The expected names and numbers come from `failed_run` in samples.py. Times are i
 
 import io
 import json
+import re
 
 import msgspec
 import pytest
@@ -163,8 +164,10 @@ def test_problems_list_idle_faults_and_bad_nodes(store):
 def test_metrics_table_has_phases_and_sides(store):
     builder, verdict = failed_run()
     run = store(builder, verdict)
-    line = next(line for line in terminal_report(run, 200, show_all=True).splitlines() if "1 s, minority" in line)
-    assert line.split() == ["availability", "in", "1", "s,", "minority", "side", "0", "%", "0", "%"]
+    report = terminal_report(run, 200, show_all=True)
+    line = next(line for line in report.splitlines() if line.startswith("operations, failed, minority side"))
+    assert line.split()[-2:] == ["40", "40"]
+    assert re.search("Zero throughout: .*availability in 1 s, minority side", report)
 
 
 def test_long_evidence_is_truncated(store):

@@ -5,6 +5,7 @@ Each test builds a recording by hand, with times in milliseconds, and compares t
 
 import io
 import json
+import re
 
 import msgspec
 import pytest
@@ -12,7 +13,9 @@ from rich.console import Console
 
 from chaosctl.reports import terminal
 from chaosctl.reports.evidence import explain_checks
+from chaosctl.reports.html import page
 from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import metric_table
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.text_timeline import timeline
 from tests.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
@@ -49,7 +52,54 @@ def test_sides_do_not_hide_other_faults(store):
     """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
     builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
     notes = {metric.name: metric.note for metric in story_of(store(builder, PASS)).metrics}
-    assert notes["availability"].startswith("during faults 66.6 %; in partitions: majority side 100 %, minority side 0")
+    assert notes["availability"] == (
+        "before 100 %, during faults 66.6 %, after 100 %; in partitions: majority side 100 %, minority side 0 %"
+    )
+
+
+def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
+    """Ten operations wait for the end of a pause: 1001 ms, 901 ms and so on. Their median is 501 ms."""
+    builder = RunBuilder(timeout=2).fault(FAULT_START_MS, FAULT_END_MS, "pause", targets=["n1"])
+    for at_ms in range(0, 3000, 100):
+        builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
+    threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "valid": "pass"}
+    metrics = story_of(store(builder, PASS | {"thresholds": [threshold]})).metrics
+    assert [(metric.name, metric.value) for metric in metrics] == [
+        ("availability", "100 %"),
+        ("answered after the fault", "10"),
+        ("latency-p50", "501 ms"),
+    ]
+    assert metrics[0].note == "threshold: at least 99 %; before 100 %, during faults 0 %, after 100 %"
+
+
+def test_longest_unavailability_names_its_operation_and_side(store):
+    run = store(run_with_isolated_node(), PASS)
+    run.experiment.highlight = ["longest-unavailability"]
+    outage = story_of(run).metrics[1]
+    assert (outage.value, outage.note) == ("0.992 s", "read, minority side, from 1.000 s")
+    assert "longest-unavailability (read, minority side)" in [
+        row.name for row in metric_table(run, show_all=False).rows
+    ]
+
+
+def test_no_row_of_metrics_is_all_zeros(store):
+    table = metric_table(store(run_with_isolated_node(), PASS), show_all=True)
+    assert all(re.search("[1-9]", "".join(row.values)) for row in table.rows)
+    assert "availability in 1 s, minority side;" in table.notes[0]
+
+
+def test_chart_of_availability_shows_no_outage_before_its_fault(store):
+    builder = RunBuilder(end_ms=3020).fault(FAULT_START_MS, FAULT_END_MS)
+    for at_ms in range(0, 3000, 100):
+        builder.call(at_ms, took_ms=2, outcome=REFUSED if FAULT_START_MS <= at_ms < FAULT_END_MS else "ok")
+    assert "n1: 0 % from 1.000 s to 2.000 s" in page.render(store(builder, PASS))
+
+
+def test_a_run_with_three_operations_has_no_charts(store):
+    builder = RunBuilder().call(0, 5).call(100, 5).call(200, 5).event(1, "n1", "became_leader", term=1)
+    run = store(builder.fault(FAULT_START_MS, FAULT_END_MS, targets=["n1"]), PASS)
+    assert not timeline(run, 100, UNICODE)
+    assert not re.search('<svg id="(operations|availability|nodes)"', page.render(run))
 
 
 def test_each_side_has_a_timeline_row(store):

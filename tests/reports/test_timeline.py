@@ -53,8 +53,14 @@ def test_full_level_means_no_failure(store):
     assert signs.count(UNICODE.levels[-1]) == len(signs) - 1
 
 
+def with_early_operations(builder):
+    for _ in range(10):
+        builder.call(0, 1)
+    return builder
+
+
 def test_idle_window_has_its_own_symbol(store):
-    signs = signs_by_label(store(RunBuilder().call(100, 5)))["availability"]
+    signs = signs_by_label(store(with_early_operations(RunBuilder())))["availability"]
     assert set(signs[2:]) == {UNICODE.idle}
 
 
@@ -105,7 +111,7 @@ def test_short_term_does_not_hide_the_next_leader(store):
 
 @pytest.mark.parametrize("end_ms", [5, 300, 10_000, 3_600_000])
 def test_ticks_line_up_without_overlap(store, end_ms):
-    builder = RunBuilder(end_ms=end_ms)
+    builder = with_early_operations(RunBuilder(end_ms=end_ms))
     [axis] = [row for row in timeline(store(builder), 100, UNICODE) if row.kind == "axis"]
     ticks = axis.signs.split()
     assert len(ticks) >= 3
@@ -115,8 +121,8 @@ def test_ticks_line_up_without_overlap(store, end_ms):
         assert abs(share_of_width - share_of_run) < 0.02
 
 
-def test_empty_run_is_drawn(store):
-    assert timeline(store(RunBuilder(end_ms=0)), 60, UNICODE)
+def test_empty_run_has_no_timeline(store):
+    assert not timeline(store(RunBuilder(end_ms=0)), 60, UNICODE)
 
 
 @pytest.mark.parametrize(

@@ -15,10 +15,12 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from chaosctl.errors import ExitCode
+from chaosctl.history.calls import workload_calls
 from chaosctl.history.exploration import ApplicationExploration, read_exploration
 from chaosctl.history.phases import Phases
 from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
+from chaosctl.metrics.availability_windows import MIN_CHART_OPERATIONS
 from chaosctl.reports import baseline_text, findings_text, summary
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.evidence import Explanation, explain_checks
@@ -80,7 +82,8 @@ def _run_page(run: StoredRun) -> str:
         scale=scale,
         bands=fault_bands(phases, scale),
         bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
-        operations=plots.latency_plot(run.recording, scale),
+        operations=plots.latency_plot(run, scale),
+        has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
         nodes=timeline.node_lanes(run, phases, scale),
         evidence=[_check_section(run, phases, check) for check in explain_checks(run, UNICODE)],

@@ -16,24 +16,34 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import NamedTuple
 
-from chaosctl.history.calls import Call, workload_calls
+from chaosctl.history.calls import Call, calls_of, workload_calls
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import NOT_SENT
+from chaosctl.history.stored_run import StoredRun
 from chaosctl.metrics.availability_windows import Window, availability_windows
+from chaosctl.metrics.consistency import lost_writes
+from chaosctl.metrics.demand import Demand, demand_of
 from chaosctl.reports.formatting import format_metric, time_text
 from chaosctl.reports.html.timeline import MAX_LANES, Scale, operation_text
+from chaosctl.reports.metric_values import overall_value
 from chaosctl.text import printable
 from chaosctl.units import NS_PER_MS, NS_PER_S
 
 RESULT_LABELS = {
     "ok": "ok",
     "refused": "correctly refused",
+    "starting": "failed while the cluster started",
+    "after-fault": "answered after the fault",
     "late": "answered too late",
     "info": "indeterminate",
     "fail": "failed",
     "not-sent": "not sent",
+    "lost": "lost later",
 }
-"""CSS class and legend of each result, in drawing order: failures lie on top of successes."""
+"""CSS class and legend of each result, in drawing order: failures lie on top of successes.
+
+A lost write has the point of its result too, and "lost" is a ring around that.
+"""
 
 TOP_Y = 26
 BOTTOM_Y = 216
@@ -94,21 +104,23 @@ class AvailabilityRow(NamedTuple):
     spans: list[AvailabilitySpan]
 
 
-def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
+def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     """Return the workload's operations as points, on a logarithmic latency axis of whole decades."""
+    recording = run.recording
     calls = workload_calls(recording)
     axis = _LatencyAxis.around(calls)
 
     by_result: defaultdict[str, list[_Point]] = defaultdict(list)
     for call in calls:
-        result = _result_of(call)
+        result = _result_of(call, demand_of(recording))
         y = NOT_SENT_Y if result == "not-sent" else axis.y(call.latency_ns)
         by_result[result].append(_Point(scale.x(call.due_ns), y, call))
+    by_result["lost"] = list(_lost_points(run, scale, axis))
 
     groups = []
     for result, label in RESULT_LABELS.items():
         if points := by_result[result]:
-            drawn = [(x, y, operation_text(call.invoked, call.completed)) for x, y, call in _thin_out(points)]
+            drawn = [(point.x, point.y, point.text) for point in _thin_out(points)]
             groups.append(PointGroup(result, label, len(points), drawn))
 
     ticks = list(axis.ticks())
@@ -128,25 +140,32 @@ def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRo
     # All rows have the same windows, each long enough to hold a few operations of every node.
     calls_per_node = len(calls) // max(1, len(nodes))
     ideal_count = max(MIN_WINDOWS, calls_per_node // OPERATIONS_PER_WINDOW)
-    window_count = _window_count(scale.end_ns, ideal_count)
+    length_ns = _window_length_ns(scale.end_ns, ideal_count)
+    window_count = math.ceil(scale.end_ns / length_ns)
 
     rows = []
     for node in nodes:
-        windows = availability_windows(recording, window_count, node=node)
-        rows.append(AvailabilityRow(printable(node), _availability_spans(windows, scale)))
+        windows = availability_windows(recording, window_count, node=node, length_ns=length_ns)
+        if spans := _availability_spans(windows, scale):
+            rows.append(AvailabilityRow(printable(node), spans))
     if len(rows) == 1:  # A row for the whole system would repeat it.
         return rows
     if len(rows) > MAX_LANES:
         rows.sort(key=lambda row: _unavailable_area(row.spans), reverse=True)
 
-    windows = availability_windows(recording, window_count)
+    windows = availability_windows(recording, window_count, length_ns=length_ns)
     return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_LANES]]
 
 
 class _Point(NamedTuple):
     x: float
     y: float
-    call: Call
+    call: Call | None
+    """None for a message that a broker lost."""
+
+    @property
+    def text(self) -> str:
+        return operation_text(self.call.invoked, self.call.completed) if self.call else "a broker lost this message"
 
 
 class _LatencyAxis(NamedTuple):
@@ -178,16 +197,15 @@ class _LatencyAxis(NamedTuple):
                 yield self.y(latency_ns), f"{latency_ns / NS_PER_S:g} s"
 
 
-def _window_count(end_ns: int, ideal_count: int) -> int:
-    """Return the number of windows closest to `ideal_count` that gives them a round length, such as 100 or 250 ms.
+def _window_length_ns(end_ns: int, ideal_count: int) -> int:
+    """Return the round length of a window, such as 100 or 250 ms, that gives a count closest to `ideal_count`.
 
     Faults mostly begin at round times, and a window should begin there too. Suppose that a crash comes at 1 s, and a
     window lasts from 0.9 s to 1.2 s. Its availability is low, so the outage would seem to begin before the crash.
     """
     lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
-    counts = (max(1, round(end_ns / length_ns)) for length_ns in lengths_ns)
-    allowed = [count for count in counts if count <= MAX_WINDOWS]
-    return min(allowed, key=lambda count: abs(count - ideal_count), default=1)
+    allowed = [length_ns for length_ns in lengths_ns if end_ns / length_ns <= MAX_WINDOWS]
+    return min(allowed, key=lambda length_ns: abs(end_ns / length_ns - ideal_count), default=end_ns)
 
 
 def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
@@ -195,13 +213,25 @@ def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
     return sum((1 - span.share) * span.width for span in spans)
 
 
-def _result_of(call: Call) -> str:
-    """Return the key in RESULT_LABELS. "refused" is a proper answer that says no, by a rule of the application."""
-    if call.is_in_time:
-        return "ok" if call.outcome == "ok" else "refused"
-    if call.is_answered:
-        return "late"
-    return "not-sent" if call.error == NOT_SENT else call.outcome
+def _result_of(call: Call, demand: Demand) -> str:
+    """Return the key in RESULT_LABELS."""
+    if call.error == NOT_SENT:
+        return "not-sent"
+    return "starting" if call.due_ns < demand.startup_end_ns and not call.is_in_time else demand.result_of(call)
+
+
+def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[_Point]:
+    """Yield a point for each write that `lost-writes` counts. A broker's message has no latency, and lies on top."""
+    measured = overall_value(run, "lost-writes")
+    if measured is None or not measured.value:
+        return
+    calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
+    for write in lost_writes(run.recording).writes:
+        if write.row_index is None:
+            yield _Point(scale.x(write.time_ns), TOP_Y, None)
+        else:
+            call = calls_by_row[write.row_index]
+            yield _Point(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
 
 
 def _thin_out(points: list[_Point]) -> list[_Point]:

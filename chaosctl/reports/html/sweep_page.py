@@ -82,10 +82,11 @@ def _sweep_pictures(document: SweepDocument) -> Iterator[Picture]:
     metrics = document["metrics"]
     names = [name for name in metrics if sweep_text.is_shown_in_html(name)]
     main_names = sweep_text.main_metrics(names)
-    main = [_metric_box_plot(name, metrics[name]) for name in main_names]
-    others = [_metric_box_plot(name, metrics[name]) for name in names if name not in main_names]
-    yield Picture("Metrics: spread over the seeds", main, "spreads", BOX_PLOT_NOTE)
-    yield Picture("More metrics", others, "spreads", BOX_PLOT_NOTE, is_folded=True)
+    other_names = [name for name in names if name not in main_names]
+    for title, keys in (("Metrics: spread over the seeds", main_names), ("More metrics", other_names)):
+        plots = [_metric_box_plot(key, metrics[key]) for key in keys if not sweep_text.is_always_zero(metrics[key])]
+        note = f"{BOX_PLOT_NOTE} {sweep_text.zeros_note(metrics, keys)}".rstrip()
+        yield Picture(title, plots, "spreads", note, is_folded=keys is other_names)
 
     events = document["sometimes"]
     bars = [count_bar(printable(name), event["seeds"], of=document["seeds"]) for name, event in events.items()]

@@ -122,7 +122,7 @@ class Lanes:
 
 
 def node_lanes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
-    """Return one lane per node: its terms, its decisions, and when it was down."""
+    """Return a lane for each node that has something to show: its terms, its decisions, and when it was down."""
     names = run.recording.info.nodes
     decisions = _decision_xs(run, scale)
     lanes = []
@@ -133,7 +133,8 @@ def node_lanes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
         if node in decisions:
             # In an SVG path, "M x 19 v6" moves to (x, 19) and draws 6 units down: a stroke at the bottom of the lane.
             lane.paths["decided"] = "".join(f"M{x} 19v6" for x in sorted(decisions[node]))
-        lanes.append(lane)
+        if lane.marks or lane.paths:
+            lanes.append(lane)
 
     notes = [f"the first {MAX_LANES} of {len(names):,} nodes"] if len(names) > MAX_LANES else []
     return Lanes(lanes, notes)
