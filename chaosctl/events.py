@@ -9,7 +9,7 @@ the rows as the types in `history.event_types`.
 """
 
 import re
-from typing import Any
+from typing import Any, ClassVar
 
 import msgspec
 
@@ -21,6 +21,9 @@ def snake_case(name: str) -> str:
 
 class Event(msgspec.Struct, tag_field="event", tag=snake_case):
     """Something that happened at a node, such as a vote."""
+
+    caption: ClassVar[str] = ""
+    """Its words in a sequence diagram, in the form of `Message.caption`. Without any, only evidence is drawn."""
 
 
 def fields_of(event: Event) -> dict[str, Any]:

@@ -57,6 +57,11 @@ class RunInfo(msgspec.Struct, frozen=True):
     """The databases and brokers of an application. They are chaosctl's own, and not under test."""
     election_messages: tuple[str, ...] = ()
     """Message types that serve only elections."""
+    message_captions: dict[str, str] = msgspec.field(default_factory=dict)
+    """By message type: see `Message.caption`."""
+    event_captions: dict[str, str] = msgspec.field(default_factory=dict)
+    periodic_messages: tuple[str, ...] = ()
+    """The types of heartbeats and polls."""
     election_quorum: int | None = None
     """Quorum of an election or of Paxos's phase 1; None if it equals `quorum`."""
     members: tuple[str, ...] = ()

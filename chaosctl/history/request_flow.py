@@ -16,13 +16,12 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.errors import BadInput
 from chaosctl.history.effects import attempts_of
 from chaosctl.history.events import events_of
+from chaosctl.history.findings import CheckResult
 from chaosctl.history.phases import FaultPeriod, Phases
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import END_OF_TIME, FaultRow, MessageRow
-from chaosctl.history.stored_run import StoredRun
 from chaosctl.history.trials import TrialEnded
 
 CLIENT = "client"
@@ -77,22 +76,22 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
     return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
 
 
-def failed_request(run: StoredRun) -> RequestFlow | None:
-    """Return the flow of the first request in the evidence of the check `effects`, if its messages are known."""
-    check = run.verdict.checks.get("effects") if run.verdict else None
-    if check is None:
-        return None
+def first_request(recording: Recording, failed: CheckResult | None) -> RequestFlow | None:
+    """Return the flow of the first request in the evidence of a check, or else of the first since a fault began.
 
-    id_by_row = {attempt.row.index: attempt.key for attempt in attempts_of(run.recording)}
-    cited_rows = [index for evidence in check.evidence for index in evidence.operations if index in id_by_row]
-    if not cited_rows:
+    It is None if the run has no application, or if no message carried that ID. Raises BadInput for a damaged log.
+    """
+    if recording.info.workload != "application":
         return None
-
-    try:
-        flow = request_flow(run.recording, str(id_by_row[cited_rows[0]]))
-    except BadInput:  # A damaged log must not hide the verdict.
-        return None
-    return flow if flow.steps else None
+    attempts = attempts_of(recording)
+    id_by_row = {attempt.row.index: attempt.key for attempt in attempts}
+    cited = [index for evidence in (failed.evidence if failed else ()) for index in evidence.operations]
+    ids = [id_by_row[index] for index in cited if index in id_by_row]
+    if not ids:
+        start_ns = Phases.of(recording).faults_start_ns or 0
+        ids = [attempt.key for attempt in attempts if attempt.row.time > start_ns]
+    flow = request_flow(recording, str(ids[0])) if ids else None
+    return flow if flow and flow.steps else None
 
 
 # Finding the messages and faults of a request in the logs.

@@ -8,7 +8,7 @@ See https://github.com/jepsen-io/maelstrom/blob/main/doc/protocol.md.
 """
 
 from enum import IntEnum
-from typing import Annotated, Literal
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
 
@@ -33,6 +33,14 @@ class Message(msgspec.Struct, kw_only=True, omit_defaults=True, tag_field="type"
     src: str = ""
     msg_id: int | None = None
     in_reply_to: int | None = None
+
+    caption: ClassVar[str] = ""
+    """The words on its arrow in a sequence diagram, with the fields that matter: "vote {granted}, term {term}".
+
+    A clause between commas is left out if its field is empty. By default, an arrow has the type and two short fields.
+    """
+    is_periodic: ClassVar[bool] = False
+    """Whether it is a heartbeat, a poll or the answer to one. Diagrams leave these out."""
 
 
 class Request(Message, kw_only=True):

@@ -136,7 +136,7 @@ class Node:
             host=self._host,
             clock=NodeClock(self._host),
             encoder=encoder,
-            points=PointTracker(self._host, settings.armed, report=events.report, crash=self._crash),
+            points=PointTracker(self._host, settings.armed, events.report, self._crash, store.unsynced_keys),
             store=store,
             events=events,
             rpcs=PendingRpcs(),

@@ -24,6 +24,8 @@ EVERY_POINT = "*"
 EVERY_PASS = 0
 """The `nth` of a point that acts each time it is passed."""
 
+MAX_REPORTED_KEYS = 10
+
 
 class Point(NamedTuple):
     """The names of the points before and after one call."""
@@ -47,7 +49,8 @@ class Point(NamedTuple):
 class PointTracker:
     """Counts the points that a node passes until its next crash, and acts at the armed ones.
 
-    `report` sends a message to the runner. `crash` kills the node and does not return.
+    `report` sends a message to the runner. `crash` kills the node and does not return. `unsynced_keys`
+    returns what a crash would lose.
     """
 
     def __init__(
@@ -56,7 +59,9 @@ class PointTracker:
         armed: Iterable[ArmedPoint],
         report: Callable[[dict[str, Any]], None],
         crash: Callable[[str], Awaitable[None]],
+        unsynced_keys: Callable[[], list[str]],
     ) -> None:
+        self._unsynced_keys = unsynced_keys
         self._host = host
         self._report = report
         self._crash = crash
@@ -110,6 +115,8 @@ class PointTracker:
         report = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
         if armed.name == EVERY_POINT and armed.nth != EVERY_PASS:
             report["armed"] = armed.nth  # Tells the runner which of several wildcards was due.
+        if armed.action == "crash" and (keys := self._unsynced_keys()):
+            report["unsynced"] = keys[:MAX_REPORTED_KEYS]
         self._report(report)
         if armed.action == "crash":
             await self._crash(f"crash at {name}#{nth}")

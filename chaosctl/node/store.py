@@ -80,6 +80,10 @@ class NodeStore:
         batch = _batch_of_last_write.get()
         return batch is not None and (batch is self._next_batch or batch is self._committing_batch)
 
+    def unsynced_keys(self) -> list[str]:
+        """Return the roles' keys that a crash is sure to lose now: no commit has begun to save their writes."""
+        return [key for key in self._next_writes if not key.startswith("/")]
+
     def when_durable(self, callback: Callable[[], None]) -> None:
         """Call `callback` once all writes so far are durable, before the waiting `sync` calls return."""
         batch = self._next_batch if self._next_writes else self._committing_batch

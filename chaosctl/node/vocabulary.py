@@ -59,6 +59,17 @@ def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
     return tuple(sorted(events))
 
 
+def captions(roles: tuple[type[Role], ...], base: type[Message] | type[Event]) -> dict[str, str]:
+    """Return the caption of each message or each event of these roles that has one, by name."""
+    classes: set[type[Message] | type[Event]] = _reachable_subclasses(roles, base)
+    return dict(sorted((tag_of(each), each.caption) for each in classes if each.caption))
+
+
+def periodic_types(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
+    """Return the sorted types of the heartbeats and polls of these roles."""
+    return tuple(sorted(tag_of(each) for each in _reachable_subclasses(roles, Message) if each.is_periodic))
+
+
 def disk_points(*roles: type[Role]) -> tuple[str, ...]:
     """Return the sorted names of the points at which these roles write to a store, database or broker."""
     points: set[str] = set()
@@ -112,6 +123,7 @@ def _reachable_subclasses(roles: tuple[type[Role], ...], base: type[T]) -> set[t
     return {item for item in _reachable_objects(roles) if isinstance(item, type) and issubclass(item, base)}
 
 
+@lru_cache(maxsize=256)
 def _reachable_objects(roles: tuple[type[Role], ...]) -> list[object]:
     """Return the roles and all that they refer to, transitively, except libraries and `chaosctl.node`."""
     packages = {role.__module__.partition(".")[0] for role in roles} | {"chaosctl"}

@@ -148,6 +148,8 @@ class Decided(Event):
     participants: Sequence[str]
     cause: str | UnsetType = UNSET
 
+    caption = "decides to {decision}, cause {cause}"
+
 
 class Ended(Event):
     """All participants have carried out the decision."""
@@ -161,17 +163,23 @@ class Prepared(Event):
     gid: str
     effects: Effects
 
+    caption = "prepared"
+
 
 class BranchCommitted(Event, tag="committed"):
     """A node has changed its accounts as it was prepared to."""
 
     gid: str
 
+    caption = "commits"
+
 
 class Aborted(Event):
     """A node has changed nothing, and will not."""
 
     gid: str
+
+    caption = "aborts"
 
 
 class Absorbed(Event):
@@ -180,11 +188,15 @@ class Absorbed(Event):
     gid: str
     message: str | UnsetType = UNSET
 
+    caption = "ignores the duplicate"
+
 
 class EmptyRollback(Event):
     """A node was told to undo a step that it had not done."""
 
     gid: str
+
+    caption = "has nothing to undo"
 
 
 class AcceptedTransfer(Event):
@@ -201,6 +213,8 @@ class MessageStored(Event):
     """A message is on disk, and will be delivered."""
 
     message: str
+
+    caption = "saves the message"
 
 
 class MessageAcknowledged(Event):

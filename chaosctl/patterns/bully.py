@@ -44,11 +44,15 @@ class Election(Message):
 
     attempt: int
 
+    caption = "election"
+
 
 class Answer(Message):
     """I am running, and take over this election."""
 
     attempt: int
+
+    caption = "answer"
 
 
 class Coordinator(Message):
@@ -63,12 +67,16 @@ class Alive(Message):
     term: int
     round: int
 
+    is_periodic = True
+
 
 class AliveAck(Message):
     """The round that is answered, and the member's term. If the term is newer, the coordinator must step down."""
 
     term: int
     round: int
+
+    is_periodic = True
 
 
 class Member(Role["BullyOptions"]):

@@ -77,12 +77,16 @@ class Fetch(Message):
     round: int
     key: str
 
+    caption = "fetch {key}"
+
 
 class FetchOk(Message):
     """The state of the key here, if there is any."""
 
     round: int
     state: State | None = None
+
+    caption = "fetch ok"
 
 
 class Store(Message):
@@ -92,11 +96,15 @@ class Store(Message):
     key: str
     state: State
 
+    caption = "store {key}"
+
 
 class StoreOk(Message):
     """The update is on disk here."""
 
     round: int
+
+    caption = "store ok"
 
 
 class Hint(Message):
@@ -107,6 +115,8 @@ class Hint(Message):
     key: str
     state: State
 
+    caption = "hint for {replica}"
+
 
 class HintOk(Message):
     """The hint is on disk."""
@@ -114,12 +124,16 @@ class HintOk(Message):
     round: int
     replica: str = msgspec.field(name="home")
 
+    caption = "hint ok"
+
 
 class HandBack(Message):
     """You have missed this update."""
 
     key: str
     state: State
+
+    caption = "hand back"
 
 
 class HandBackOk(Message):
@@ -131,11 +145,15 @@ class Push(Message):
 
     states: dict[str, State]
 
+    is_periodic = True
+
 
 class Newer(Message):
     """Newer states than yours: the answer to `Push`, or a read repair."""
 
     states: dict[str, State]
+
+    caption = "newer"
 
 
 # Events.

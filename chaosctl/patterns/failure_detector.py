@@ -149,11 +149,15 @@ class Suspected(Event):
 
     of: str
 
+    caption = "suspects {of}"
+
 
 class Trusted(Event):
     """A node trusts another one again."""
 
     of: str
+
+    caption = "trusts {of}"
 
 
 class Suspicion:
@@ -204,6 +208,8 @@ class Heartbeat(Message):
     """I am running. `number`: the period that begins now, by my clock."""
 
     number: int
+
+    is_periodic = True
 
 
 class Suspects(Message):

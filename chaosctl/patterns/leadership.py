@@ -35,6 +35,8 @@ class ElectionStarted(Event):
 
     term: int
 
+    caption = "starts an election"
+
 
 class BecameLeader(Event):
     """A node began to lead this term."""
@@ -45,6 +47,8 @@ class BecameLeader(Event):
     at_most: float | UnsetType = UNSET
     """For a lease: the seconds after which it ends, by any clock that is within the limits."""
 
+    caption = "leads term {term}"
+
 
 class SteppedDown(Event):
     """A leader knows that it leads no longer."""
@@ -52,12 +56,16 @@ class SteppedDown(Event):
     term: int
     why: str
 
+    caption = "steps down"
+
 
 class LeaderSeen(Event):
     """A node follows the leader of this term."""
 
     term: int
     leader: str
+
+    caption = "follows {leader}"
 
 
 # Who leads.
@@ -68,12 +76,16 @@ class WhoLeads(Message):
 
     forwarded: bool = False
 
+    caption = "who leads"
+
 
 class WhoLeadsOk(Message):
     """The leader, as a majority confirmed it after the question came."""
 
     leader: str
     term: int
+
+    caption = "who leads ok, {leader}"
 
 
 MAX_WAITING_CLIENTS = 1_000
@@ -155,6 +167,8 @@ class Work(Request):
 
     forwarded: bool = False
 
+    caption = "work"
+
 
 class WorkOk(Message):
     """The work is done, by the leader `holder` under this token. `position`: its place in the resource's order."""
@@ -163,17 +177,23 @@ class WorkOk(Message):
     token: int
     position: int
 
+    caption = "work ok"
+
 
 class Write(Request):
     """The leader's executor does the work at the resource, with its token."""
 
     token: int
 
+    caption = "write, token {token}"
+
 
 class Written(Message):
     """The work is on disk. `position`: its place in the order of the resource."""
 
     position: int
+
+    caption = "written"
 
 
 class Fenced(Event):
@@ -183,6 +203,8 @@ class Fenced(Event):
     holder: str
     highest: int
 
+    caption = "refuses token {token}, has seen {highest}"
+
 
 class WorkWritten(Event, tag="written"):
     """The resource did a leader's work."""
@@ -190,6 +212,8 @@ class WorkWritten(Event, tag="written"):
     token: int
     holder: str
     position: int
+
+    caption = "accepts token {token}"
 
 
 class ExecutorOptions(Protocol):

@@ -35,6 +35,8 @@ class Ask(Message):
 
     token: int
 
+    caption = "ask for the lease, token {token}"
+
 
 class Granted(Message):
     """You have my part of the lease."""
@@ -51,6 +53,8 @@ class Refused(Message):
     """The highest token that I have granted."""
     holder: str
     """The node that has my part of the lease, or "" for nobody."""
+
+    caption = "refused, holder {holder}"
 
 
 class Release(Message):

@@ -75,12 +75,16 @@ class Forward(Message, tag="forward_transfer"):
     gid: str
     legs: Effects
 
+    caption = "forward transfer"
+
 
 class Half(Message):
     """Step 1: save this message, but do not deliver it yet."""
 
     gid: str
     payloads: list[Payload] = msgspec.field(name="parcels")
+
+    caption = "half message"
 
 
 class HalfOk(Message):
@@ -93,17 +97,23 @@ class End(Message):
     gid: str
     outcome: LocalOutcome
 
+    caption = "end, {outcome}"
+
 
 class Check(Message):
     """Step 5: the broker asks for the outcome of the local transaction."""
 
     gid: str
 
+    caption = "check the outcome"
+
 
 class Deliver(Message, tag="deliver_parcel"):
     """Step 6: a consumer's part of a committed message. It is repeated until it is consumed."""
 
     payload: Payload = msgspec.field(name="parcel")
+
+    caption = "deliver"
 
 
 class Consumed(Message):
@@ -124,6 +134,8 @@ class DeadLettered(Event):
     message: str
     gid: str
     tries: int
+
+    caption = "gives up after {tries} tries"
 
 
 # The producer and the consumer: every node that holds accounts is both.

@@ -61,6 +61,8 @@ class PrepareLog(Message):
     ballot: Ballot
     first: int
 
+    caption = "prepare log, ballot {ballot}"
+
 
 class PromiseLog(Message):
     """Phase 1(b): I promise. `accepted`: what I accepted from `first` on, as slot, ballot and command.
@@ -72,6 +74,8 @@ class PromiseLog(Message):
     accepted: list[tuple[int, Ballot, Command]]
     snapshot_slot: int = msgspec.field(name="cut", default=0)
 
+    caption = "promise log, ballot {ballot}"
+
 
 class AcceptSlot(Message):
     """Phase 2(a) for one slot."""
@@ -80,6 +84,8 @@ class AcceptSlot(Message):
     slot: int
     command: Command
 
+    caption = "accept slot {slot}, ballot {ballot}"
+
 
 class AcceptedSlot(Message):
     """Phase 2(b): I have accepted this slot's command."""
@@ -87,11 +93,15 @@ class AcceptedSlot(Message):
     ballot: Ballot
     slot: int
 
+    caption = "accepted slot {slot}"
+
 
 class RefusedLog(Message):
     """I have promised a higher ballot."""
 
     promised: Ballot
+
+    caption = "refused log, promised {promised}"
 
 
 class Leading(Message):
@@ -100,6 +110,8 @@ class Leading(Message):
     ballot: Ballot
     last: int
 
+    is_periodic = True
+
 
 class AskLease(Message):
     """The leader asks an acceptor to promise no other node's ballot for a while. `number` counts these requests."""
@@ -107,12 +119,16 @@ class AskLease(Message):
     ballot: Ballot
     number: int
 
+    is_periodic = True
+
 
 class LeaseGranted(Message):
     """I promise no other node's ballot until this lease ends."""
 
     ballot: Ballot
     number: int
+
+    is_periodic = True
 
 
 # The proposer, which may lead (paper, 2.2 and 3).

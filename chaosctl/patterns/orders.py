@@ -108,11 +108,15 @@ class TrackOk(Message):
 class Levels(Message):
     """A storefront asks a stock what it has."""
 
+    is_periodic = True
+
 
 class LevelsOk(Message):
     """What is left of each item, as it is on disk."""
 
     left: list[int]
+
+    is_periodic = True
 
 
 class Reserve(Message):
@@ -121,17 +125,23 @@ class Reserve(Message):
     number: int
     item: int
 
+    caption = "reserve, order {number}"
+
 
 class ReserveOk(Message):
     """Whether the order got a unit. The answer is the same each time."""
 
     sold: bool
 
+    caption = "reserve ok, sold {sold}"
+
 
 class Charge(Message):
     """A storefront asks a till to charge an order."""
 
     number: int
+
+    caption = "charge, order {number}"
 
 
 class ChargeOk(Message):
@@ -142,6 +152,8 @@ class Share(Message):
     """A storefront sends another one its orders that have changed."""
 
     orders: list[tuple[int, Order]]
+
+    caption = "share"
 
 
 class ShareOk(Message):
@@ -195,6 +207,8 @@ class Sold(Event):
     item: int
     left: int
 
+    caption = "sells one, {left} left"
+
 
 class FoundEmpty(Event):
     """A stock had no unit left for this order."""
@@ -220,6 +234,8 @@ class Settled(Event):
 
     order: int
     status: Status
+
+    caption = "order {order} is {status}"
 
 
 class Stored(Event):

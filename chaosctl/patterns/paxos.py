@@ -45,12 +45,16 @@ class Prepare(Message):
 
     ballot: Ballot
 
+    caption = "prepare {ballot}"
+
 
 class Promise(Message):
     """Phase 1(b): I promise. `accepted` is the highest-numbered proposal that I have accepted, if any."""
 
     ballot: Ballot
     accepted: Proposal | None = None
+
+    caption = "promise {ballot}, has accepted {accepted}"
 
 
 class Accept(Message):
@@ -59,11 +63,15 @@ class Accept(Message):
     ballot: Ballot
     value: Value
 
+    caption = "accept {ballot}, value {value}"
+
 
 class Accepted(Message):
     """Phase 2(b), to the proposer: I have accepted your proposal."""
 
     ballot: Ballot
+
+    caption = "accepted {ballot}"
 
 
 class Refused(Message):
@@ -72,12 +80,16 @@ class Refused(Message):
     ballot: Ballot
     promised: Ballot
 
+    caption = "refused {ballot}, promised {promised}"
+
 
 class Learn(Message):
     """Phase 2(b), to the learners: I have accepted this proposal."""
 
     ballot: Ballot
     value: Value
+
+    caption = "learn {ballot}, value {value}"
 
 
 class Inform(Message):
@@ -86,9 +98,13 @@ class Inform(Message):
     ballot: Ballot
     value: Value
 
+    caption = "inform, value {value}"
+
 
 class Remind(Message):
     """A learner asks an acceptor for its `Learn` again: the first was lost, or the learner forgot it in a crash."""
+
+    is_periodic = True
 
 
 class Propose(Message):
@@ -153,6 +169,8 @@ class ChosenSeen(Event):
     ballot: Ballot
     value: object
     slot: int = 0
+
+    caption = "value {value} is chosen"
 
 
 class Learned(Event):

@@ -61,12 +61,16 @@ class Announce(Message):
 
     view: View
 
+    is_periodic = True
+
 
 class Replicate(Message):
     """The primary copies these entries to its backup. Without entries, it asks whether the backup is in this view."""
 
     view: View
     entries: Entries
+
+    caption = "replicate"
 
 
 class ReplicateOk(Message):
@@ -78,6 +82,8 @@ class Join(Message):
 
     view: View
 
+    caption = "join"
+
 
 class Transfer(Message):
     """All entries, for the new backup. `base`: the last write before the primary was promoted."""
@@ -85,6 +91,8 @@ class Transfer(Message):
     view: View
     entries: Entries
     base: int
+
+    caption = "transfer all entries"
 
 
 # Events. `term` is the number of the view.
@@ -94,6 +102,8 @@ class WentAlone(Event):
     """The backup began a view without the old primary."""
 
     term: int
+
+    caption = "goes on alone"
 
 
 class Sequenced(Event):
@@ -111,6 +121,8 @@ class Discarded(Event):
     base: int
     writes: int
     values: list[tuple[str, Any]]
+
+    caption = "discards {writes} writes"
 
 
 # The servers.

@@ -70,6 +70,8 @@ class Query(Message):
     round: int
     key: int | str
 
+    caption = "query, key {key}"
+
 
 class QueryOk(Message):
     """The value here, and its timestamp."""
@@ -77,6 +79,8 @@ class QueryOk(Message):
     round: int
     timestamp: Timestamp = msgspec.field(name="stamp")
     value: Any
+
+    caption = "query ok, value {value}"
 
 
 class Update(Message):
@@ -87,11 +91,15 @@ class Update(Message):
     timestamp: Timestamp = msgspec.field(name="stamp")
     value: Any
 
+    caption = "update, value {value}, timestamp {timestamp}"
+
 
 class UpdateOk(Message):
     """I have this value, or a newer one, on disk."""
 
     round: int
+
+    caption = "update ok"
 
 
 class CopiesDiffer(Event):

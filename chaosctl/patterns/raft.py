@@ -48,12 +48,16 @@ class RequestPreVote(Message):
     term: int
     last_log: LogEnd = msgspec.field(name="last")
 
+    caption = "request pre-vote, term {term}"
+
 
 class PreVote(Message):
     """Granted: I would vote for you in this term. Refused: `term` is mine, which may be newer."""
 
     term: int
     granted: bool
+
+    caption = "pre-vote {granted}"
 
 
 class RequestVote(Message):
@@ -62,12 +66,16 @@ class RequestVote(Message):
     term: int
     last_log: LogEnd = msgspec.field(name="last")
 
+    caption = "request vote, term {term}"
+
 
 class Vote(Message):
     """The answer to RequestVote: granted in this term, or refused, with the voter's own term."""
 
     term: int
     granted: bool
+
+    caption = "vote {granted}, term {term}"
 
 
 class Heartbeat(Message):
@@ -79,12 +87,16 @@ class Heartbeat(Message):
     term: int
     round: int
 
+    is_periodic = True
+
 
 class HeartbeatAck(Message):
     """The round that is answered, and the voter's term. If this term is newer, the leader must step down."""
 
     term: int
     round: int
+
+    is_periodic = True
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):  # Entries are many, and form no cycles.
@@ -106,6 +118,8 @@ class AppendEntries(Message):
     entries: list[Entry]
     leader_commit: int = msgspec.field(name="committed")
 
+    caption = "append entries, term {term}"
+
 
 class Appended(HeartbeatAck):
     """The answer to AppendEntries.
@@ -115,6 +129,9 @@ class Appended(HeartbeatAck):
 
     success: bool
     index: int
+
+    caption = "appended {success}, index {index}"
+    is_periodic = False
 
 
 # Events: what the checks compare with the paper's guarantees (figure 3).
@@ -137,6 +154,8 @@ class VoteSplit(Event):
     """An election ended without a leader (5.2)."""
 
     term: int
+
+    caption = "no majority in term {term}"
 
 
 class LeadsWith(Event):

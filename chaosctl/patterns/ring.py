@@ -44,6 +44,8 @@ class Token(Message):
     round: int
     candidate: str
 
+    caption = "token, candidate {candidate}"
+
 
 class Elected(Message):
     """The leader's announcement. `circuit` numbers its ways round the ring; `passed` lists who has passed it on."""
@@ -53,19 +55,27 @@ class Elected(Message):
     circuit: int
     passed: list[str]
 
+    caption = "elected {leader}, term {term}"
+
 
 class Passed(Message):
     """The acknowledgement of a token or an announcement, with the member's term."""
 
     term: int
 
+    is_periodic = True
+
 
 class Ping(Message):
     """Asks a skipped member whether it is running again."""
 
+    is_periodic = True
+
 
 class Pong(Message):
     """The answer to a ping."""
+
+    is_periodic = True
 
 
 class RingMember(Role["RingOptions"]):

@@ -54,6 +54,8 @@ class Execute(Message):
     gid: str
     effects: Effects
 
+    caption = "execute {effects}"
+
 
 class Compensate(Message):
     """Undo your step, if it was executed, and refuse it if it comes later."""

@@ -46,6 +46,8 @@ class Book(Request):
     amount: int
     forwarded: bool = False
 
+    caption = "book {amount}"
+
 
 class BookOk(Message):
     """The entry is saved. `place`: its place in the statement. `balance`: the balance after it."""
@@ -53,11 +55,15 @@ class BookOk(Message):
     place: int
     balance: int
 
+    caption = "book ok"
+
 
 class Balance(Message):
     """A client asks for the balance."""
 
     forwarded: bool = False
+
+    caption = "balance"
 
 
 class BalanceOk(Message):
@@ -66,11 +72,15 @@ class BalanceOk(Message):
     place: int
     balance: int
 
+    caption = "balance ok"
+
 
 class Statement(Message):
     """A client asks for all entries."""
 
     forwarded: bool = False
+
+    caption = "statement"
 
 
 class StatementOk(Message):
@@ -78,11 +88,15 @@ class StatementOk(Message):
 
     entries: list[Entry]
 
+    caption = "statement ok"
+
 
 class Ask(Message):
     """The new leader of this term asks a copy for its entries, and for a promise: accept nothing from older terms."""
 
     term: int
+
+    caption = "ask for entries, term {term}"
 
 
 class Have(Message):
@@ -92,6 +106,8 @@ class Have(Message):
     entries_term: int
     entries: list[Entry]
 
+    caption = "have entries"
+
 
 class Append(Message):
     """The leader of this term sends a copy the entries that follow the first `after` ones."""
@@ -100,12 +116,16 @@ class Append(Message):
     after: int
     entries: list[Entry]
 
+    caption = "append, term {term}"
+
 
 class Appended(Message):
     """I have `have` of the leader's entries on disk. With a newer `term`: the leader must step down."""
 
     term: int
     have: int
+
+    caption = "appended"
 
 
 # Events. `ballot` is the term: the checks of Paxos read these events too.
@@ -136,6 +156,8 @@ class Discarded(Event):
 
     term: int
     numbers: list[int]
+
+    caption = "discards {numbers}"
 
 
 # The account: every node has a copy, and may lead.

@@ -84,11 +84,15 @@ class LeaderIs(Message):
     last: int
     number: int = 0
 
+    is_periodic = True
+
 
 class Submit(Message):
     """A store asks the leader to put a command into the log."""
 
     command: Command
+
+    caption = "submit"
 
 
 class AskSlot(Message):
@@ -96,6 +100,8 @@ class AskSlot(Message):
 
     client: str
     number: int
+
+    caption = "ask slot"
 
 
 class SlotIs(Message):
@@ -105,17 +111,23 @@ class SlotIs(Message):
     number: int
     slot: int
 
+    caption = "slot is {slot}"
+
 
 class Chosen(Message):
     """The commands of these slots are chosen."""
 
     commands: list[tuple[int, Command]]
 
+    caption = "chosen"
+
 
 class Applied(Message):
     """A store tells the proposer beside it that all slots up to this one are applied."""
 
     slot: int
+
+    is_periodic = True
 
 
 class CatchUp(Message):
@@ -129,11 +141,15 @@ class Snapshotted(Message):
 
     slot: int
 
+    is_periodic = True
+
 
 class InstallSnapshot(Message):
     """The answer to `CatchUp` if the slots are deleted: the state that contains them."""
 
     snapshot: Snapshot
+
+    caption = "install snapshot"
 
 
 class Learned(Event):

@@ -68,6 +68,8 @@ class Try(Message, tag="try"):
     gid: str
     effects: Effects
 
+    caption = "try {effects}"
+
 
 class Confirm(Message):
     """Carry out the changes that the reservation is for."""

@@ -68,6 +68,8 @@ class Prepare(Message):
     effects: Effects
     covers: Effects = msgspec.field(default_factory=dict)
 
+    caption = "prepare {effects}"
+
 
 class Vote(Message):
     """Yes: I am prepared, and you decide. No: I have changed nothing, for this reason.
@@ -80,6 +82,8 @@ class Vote(Message):
     why: str = ""
     cause: str = ""
     read_only: bool = False
+
+    caption = "vote {yes}"
 
 
 class Commit(Message):
@@ -110,6 +114,8 @@ class Decision(Message):
     """The decision: commit or abort; or wait, because there is none yet."""
 
     outcome: Outcome
+
+    caption = "decision {outcome}"
 
 
 # Events, beside those that all transactions report (accounts.py).
@@ -142,6 +148,8 @@ class Presumed(Event):
     decision: str
     cause: str
 
+    caption = "has no record, presumes {decision}"
+
 
 class HeuristicDecision(Event):
     """An operator decided at a participant, in place of the manager."""
@@ -150,6 +158,8 @@ class HeuristicDecision(Event):
     decision: str
     cause: str
 
+    caption = "an operator decides to {decision}"
+
 
 class HeuristicMixed(Event):
     """The manager decided otherwise than an operator had: somebody must repair the damage."""
@@ -157,6 +167,8 @@ class HeuristicMixed(Event):
     gid: str
     anticipated: str
     decision: str
+
+    caption = "the manager had decided to {decision}"
 
 
 # The transaction manager (the paper's coordinator).

@@ -11,7 +11,8 @@ class LogsAfterSending(TransactionManager):
     violates = "atomic-commit"
 
     async def commit(self, transaction: Transaction) -> None:
-        """Send first, then write the record."""
+        """Send first, then sync the record."""
+        self.store.put(f"commit/{transaction.gid}", transaction.participants)
         for participant in transaction.participants:
             await self.send(participant, Commit(gid=transaction.gid))
         await super().commit(transaction)

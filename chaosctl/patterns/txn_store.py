@@ -62,6 +62,8 @@ class SinceOk(Message):
 
     log: list[Changes]
 
+    caption = "since ok"
+
 
 class TxnStoreOptions(Options, frozen=True):
     """How long requests wait."""

@@ -15,6 +15,7 @@ no fault is active any more, and only reveal damage that was done earlier.
 
 import inspect
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import cached_property
 from operator import attrgetter
 
@@ -27,7 +28,7 @@ from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.phases import Phases, end_of_run_ns
 from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
-from chaosctl.history.request_flow import failed_request
+from chaosctl.history.request_flow import first_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.fault_text import affected_nodes, list_active_faults
 from chaosctl.reports.formatting import time_text
@@ -72,8 +73,6 @@ class Explanation(msgspec.Struct, frozen=True):
     """The faults that were active at the decisive finding."""
     next_command: str
     """The command that shows more."""
-    decisive_ns: int
-    """The time of the last finding before the final reads, or 0 if no finding has a time."""
     result: CheckResult
     """For the drawings of the HTML report."""
 
@@ -119,7 +118,9 @@ def _explain(run: StoredRun, name: str, check: CheckResult, lookup: "_RowLookup"
 
     # The check `effects` follows a request through an application. A worker may still process the request long after
     # the client has its answer. So the faults and the transcript cover the request's whole path, not one moment.
-    flow = failed_request(run) if name == "effects" else None
+    flow = None
+    with suppress(BadInput):  # A damaged log must not hide the verdict.
+        flow = first_request(run.recording, check) if name == "effects" and check.evidence else None
     if flow is not None:
         fault = list_active_faults(flow.faults, run.recording.info.nodes, end_of_run_ns(run.recording))
         command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
@@ -136,7 +137,6 @@ def _explain(run: StoredRun, name: str, check: CheckResult, lookup: "_RowLookup"
         lost_message=lookup.describe_loss(lost) if lost else "",
         fault=fault,
         next_command=command,
-        decisive_ns=decisive_ns,
         result=check,
     )
 

@@ -10,8 +10,9 @@ that caused it, and an experiment file that repeats it. This sample is shortened
     ✗ "order" happened without "payment".
       Fault: reset at db -> api: answer to COMMIT (INSERT orders) [order]
 
-      api → db       COMMIT (INSERT orders)
-      db → api       answer to COMMIT (INSERT orders)   ✗ connection reset
+               api                        db
+      1.204 s  ├─ COMMIT (INSERT orders) ►│
+      1.206 s  │✗─────────────────────────┤ answer to COMMIT (INSERT orders) (connection reset)
 
 The report ends with what was not tested. The HTML page reuses the sentences of this text.
 """
@@ -25,7 +26,8 @@ from chaosctl.errors import ExitCode
 from chaosctl.history.exploration import ApplicationExploration, Finding
 from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.formatting import Headline, search_headline
-from chaosctl.reports.request_text import request_lines
+from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import Symbols
 from chaosctl.text import printable
 
@@ -38,11 +40,11 @@ def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, 
     """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
     lines = [str(headline(exploration, symbols)), *_wrap_indented(summary(exploration), width)]
     for finding in exploration.findings:
-        flow = finding.flow_in(folder)
+        diagram = diagram_of_request(finding.flow_in(folder))
         lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
         # The messages below are those of the first fault. `explanation` lists the other faults.
         lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
-        lines += ["", *(f"  {line}" for line in request_lines(flow, symbols)), ""]
+        lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
         lines += _wrap_indented(explanation(finding), width)
         lines.append(f"  Next: {command(finding)}")
 

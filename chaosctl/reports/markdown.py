@@ -14,12 +14,12 @@ import re
 from collections.abc import Iterable, Iterator
 
 from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
-from chaosctl.reports.request_text import request_lines
+from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import UNICODE
@@ -87,8 +87,8 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     sentences = [*story.reasons, f"Tested: {story.tested}"]
     yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
 
-    if flow := failed_request(run):
-        yield _code_block(request_lines(flow, UNICODE))
+    if story.verdict == "fail" and (diagram := diagram_of(run)):
+        yield _code_block(diagram_lines(diagram, UNICODE, width=100))
     if story.description:
         yield escape(story.description)
     yield "\n".join(["| Time | Fact |", "|---:|---|", *map(_table_row, fact_rows(run, facts_of(run)))])

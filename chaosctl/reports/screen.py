@@ -23,11 +23,10 @@ from rich.segment import Segment
 from rich.text import Text
 
 from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
-from chaosctl.reports.request_text import MAX_STEPS, STEPS_PER_ANCHOR
+from chaosctl.reports.sequence import diagram_of
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
@@ -35,11 +34,11 @@ from chaosctl.reports.terminal_parts import (
     INDENT,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
+    diagram_block,
     facts_table,
     headline,
     highlights_table,
     paragraph_of,
-    request_block,
     steps_table,
     unwrapped_line,
     wrap_text,
@@ -107,8 +106,8 @@ class _Priority(IntEnum):
     TESTED = auto()
     REASONS = auto()
     CAVEATS = auto()
-    REQUEST = auto()  # The messages of a request that went wrong.
     METRICS = auto()
+    DIAGRAM = auto()
     FAULTS = auto()
     DESCRIPTION = auto()
 
@@ -126,10 +125,9 @@ def _run_sections(run: StoredRun, symbols: Symbols, width: int) -> Iterator[_Sec
     yield _Section(_Priority.REASONS, _sentence_versions(story.reasons, width))
     yield _Section(_Priority.TESTED, [paragraph_of(f"Tested: {story.tested}", width)])
 
-    if flow := failed_request(run):
-        # Each version shows one message less, down to the few that are needed to understand a single fault.
-        limits = range(MAX_STEPS, STEPS_PER_ANCHOR - 1, -1)
-        yield _Section(_Priority.REQUEST, [request_block(flow, symbols, width, limit) for limit in limits])
+    if story.verdict == "fail" and (diagram := diagram_of(run)):
+        limits = range(SCREEN_ROWS - 5, diagram.min_rows - 1, -1)
+        yield _Section(_Priority.DIAGRAM, [diagram_block(diagram, symbols, width, limit) for limit in limits])
     if story.description:
         yield _Section(_Priority.DESCRIPTION, [Group("", paragraph_of(story.description, width))])
     if story.steps:

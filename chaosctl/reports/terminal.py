@@ -8,7 +8,7 @@
     metrics                      before   faults    after       all
     availability in 0.5 s         100 %     71 %    100 %   87.86 %
 
-The report has five sections: an opening with the verdict and what the faults did, the checks, a timeline, the metrics,
+The report has six sections: an opening, a sequence diagram, the checks, a timeline, the metrics,
 and any problems. Other modules choose the words, and this one only lays them out. Widths are in characters.
 """
 
@@ -21,11 +21,11 @@ from rich.console import Console, Group, RenderableType
 from rich.table import Column, Table
 from rich.text import Text
 
-from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import EvidenceLine, Explanation, explain_checks
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
+from chaosctl.reports.sequence import diagram_of
 from chaosctl.reports.story import run_argument, story_of
 from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import Symbols, symbols_for
@@ -33,13 +33,13 @@ from chaosctl.reports.terminal_parts import (
     COLUMN_GAP,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
+    diagram_block,
     facts_table,
     grid,
     headline,
     highlights_table,
     indented,
     paragraph_of,
-    request_block,
     steps_table,
     unwrapped_line,
     verdict_style,
@@ -67,6 +67,10 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
     console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
+    if diagram := diagram_of(run):
+        console.print(
+            _title("sequence"), diagram_block(diagram, symbols, width), paragraph_of(diagram.caption, width), ""
+        )
     console.print(_check_section(run, symbols, width, show_all=show_all), crop=False)
     console.print(_timeline_section(run, symbols, console.width))
     if run.metrics:
@@ -110,8 +114,6 @@ def _opening_section(
     parts += [paragraph_of(reason, width) for reason in story.reasons]
     parts.append(paragraph_of(f"Tested: {story.tested}", width))
 
-    if flow := failed_request(run):
-        parts.append(request_block(flow, symbols, width))
     if story.description:
         parts += ["", paragraph_of(story.description, width)]
     facts = facts_of(run)

@@ -15,13 +15,12 @@ from rich.padding import Padding
 from rich.table import Column, Table
 from rich.text import Text
 
-from chaosctl.history.request_flow import RequestFlow
 from chaosctl.reports.facts import LEFT_OUT
-from chaosctl.reports.request_text import MAX_STEPS, request_lines
+from chaosctl.reports.sequence.diagram import ROWS, Diagram
+from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story
 from chaosctl.reports.symbols import Symbols
-from chaosctl.text import printable
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}
 """The Rich style of each verdict. A run is "broken" if it ended without one."""
@@ -50,10 +49,10 @@ def headline(story: Story, symbols: Symbols) -> Text:
     return text
 
 
-def request_block(flow: RequestFlow, symbols: Symbols, width: int, limit: int = MAX_STEPS) -> RenderableType:
-    """Lay out about `limit` messages of a request, below an empty line."""
-    lines = [Text(f"  {line}") for line in request_lines(flow, symbols, limit)]
-    return Group("", paragraph_of(f"Request {printable(flow.id)}:", width), *lines)
+def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int = ROWS) -> RenderableType:
+    """Lay out at most `limit` rows of a sequence diagram."""
+    lines = diagram_lines(diagram, symbols, width - INDENT, limit)
+    return Group(*(Text(f"  {line}", no_wrap=True, overflow="crop") for line in lines))
 
 
 def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:

@@ -18,6 +18,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from heapq import merge
 from itertools import groupby
+from operator import attrgetter
 from textwrap import wrap
 from typing import NamedTuple
 
@@ -55,20 +56,24 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
     yield f"# {story.name}: {story.tested}"
 
     formatter = _Formatter(recording)
-    rows: Iterator[Row] = merge(
-        recording.faults, recording.operations, recording.events, recording.messages(), key=lambda row: row.time
-    )
-    for time_ns, simultaneous in groupby(rows, key=lambda row: row.time):
-        if end_ns is not None and time_ns >= end_ns:
+    for row in rows_in_order(recording):
+        if end_ns is not None and row.time >= end_ns:
             break
-        # Rows before `start_ns` are formatted too, so that messages keep their numbers.
-        lines = [formatter.line(row) for row in _in_causal_order(simultaneous)]
-        if start_ns is None or time_ns >= start_ns:
-            yield from (line for line in lines if line is not None)
+        line = formatter.line(row)  # Also before `start_ns`, so that messages keep their numbers.
+        if line is not None and (start_ns is None or row.time >= start_ns):
+            yield line
 
     if run.verdict is not None:
         verdict = f"# {run.verdict.verdict}: {printable(run.verdict.why)}"
         yield from wrap(verdict, MAX_VERDICT_COLUMNS, subsequent_indent="# ")
+
+
+def rows_in_order(recording: Recording) -> Iterator[Row]:
+    """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log."""
+    logs = recording.faults, recording.operations, recording.events, recording.messages()
+    rows: Iterator[Row] = merge(*logs, key=attrgetter("time"))
+    for _, simultaneous in groupby(rows, key=attrgetter("time")):
+        yield from _in_causal_order(simultaneous)
 
 
 def _in_causal_order(simultaneous: Iterator[Row]) -> Iterator[Row]:

@@ -51,6 +51,8 @@ class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     """What the point was armed to do. For "crash", the runner kills the node."""
     armed: int = 0
     """0 if the fault waited for this point by name. If it waited for the nth point of any name, this is that n."""
+    unsynced: list[str] | None = None
+    """The keys of the store that the crash loses."""
 
 
 class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
@@ -127,7 +129,7 @@ class NodeListener:
     def _on_point(self, node: str, report: PointReport) -> None:
         point = report.point
         nth = report.nth
-        self._journal.event(PointReached, node=node, point=point, nth=nth)
+        self._journal.event(PointReached, node=node, point=point, nth=nth, unsynced=report.unsynced)
         member = self._members.by_name[node]
         member.points_seen[point] = nth
 

@@ -5,7 +5,10 @@ They are stored in run.json, so that a run can be checked again later.
 
 from msgspec.structs import asdict
 
+from chaosctl.events import Event
 from chaosctl.history.recording import RunInfo
+from chaosctl.node import vocabulary
+from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Options
 from chaosctl.runner.plan import Plan, workload_kind
 from chaosctl.units import to_ns
@@ -20,6 +23,7 @@ def describe_run(plan: Plan, load_end_ns: int, end_ns: int, *, is_simulated: boo
     options = pattern.options(**plan.timeouts.node_options) if pattern else None
     election_quorum, decision_quorum = _quorum_sizes(plan, options)
     leader_event, stepped_down_event = plan.leader_events
+    roles = tuple(pattern.role_classes(system.broken).values()) if pattern else ()
     return RunInfo(
         experiment=plan.experiment.name,
         nodes=plan.nodes,
@@ -43,6 +47,9 @@ def describe_run(plan: Plan, load_end_ns: int, end_ns: int, *, is_simulated: boo
         is_stepwise=plan.experiment.stepwise,
         promises=plan.experiment.expect.promises,
         election_messages=pattern.election_messages if pattern else (),
+        message_captions=vocabulary.captions(roles, Message),
+        event_captions=vocabulary.captions(roles, Event),
+        periodic_messages=vocabulary.periodic_types(roles),
         election_quorum=election_quorum,
         members=_quorum_members(plan),
         lingers=options.minority_serving_s() if options else 0.0,

@@ -67,7 +67,7 @@ async def running_node(disk, incarnation):
     sent_lines = []
     settings = Settings(events=True, incarnation=incarnation)
     events = EventReporter(settings, MessageEncoder(NODE_ID, (NODE_ID,), incarnation), store, sent_lines.append)
-    points = PointTracker(host, [], lambda _: None, _fail_test)
+    points = PointTracker(host, [], lambda _: None, _fail_test, unsynced_keys=list)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(store.commit_forever, _fail_test)

@@ -109,7 +109,9 @@ async def test_node_reports_the_armed_point_and_crashes(node, point, syncs, answ
     await request_votes(node)
     assert node.host.exit_reason is not None
     assert (len(node.disk.syncs), len(node.sent("vote_ok"))) == (syncs, answers)
-    assert node.host.lines[-1]["body"] == {"type": "point_reached", "point": point, "nth": 1, "action": "crash"}
+    report = node.host.lines[-1]["body"]
+    assert bool(report.pop("unsynced", None)) == (syncs == 0)
+    assert report == {"type": "point_reached", "point": point, "nth": 1, "action": "crash"}
     assert not node.sent("problem")
 
 

@@ -6,10 +6,12 @@ import shutil
 import msgspec
 import pytest
 
+from chaosctl.cli.plans import run_one
 from chaosctl.history import folder
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.stored_run import StoredRun, read_run
 from chaosctl.metrics import measure_all
+from tests.conftest import plan_of, text_of
 
 
 @pytest.fixture
@@ -43,6 +45,16 @@ def store(tmp_path):
         return read_run(path)
 
     return store_run
+
+
+@pytest.fixture
+def simulated(tmp_path):
+    """Return a function that simulates an experiment, given as TOML or by name, and reads its folder as reports do."""
+
+    def run(experiment: str) -> StoredRun:
+        return read_run(run_one(plan_of(text_of(experiment)), tmp_path, simulate=True).folder)
+
+    return run
 
 
 @pytest.fixture(scope="session")

@@ -2,13 +2,11 @@
 
 The expected names and numbers come from `failed_run` in samples.py. Times are in milliseconds.
 
-Selectors: `#operations` plots each operation by its latency, `#availability` has a row per node, and
-`svg.lamport` is a diagram with a line per node and an arrow per message.
+Selectors: `#operations` plots each operation by its latency, and `#availability` has a row per node.
 """
 
 from pathlib import Path
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 from selenium import webdriver
@@ -21,7 +19,7 @@ from chaosctl.history.records import Operation
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.html import page
 from tests.metrics.run_builder import RunBuilder, make_run_info
-from tests.reports.samples import SECOND_LEADER_MS, failed_run
+from tests.reports.samples import failed_run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
@@ -47,24 +45,12 @@ def emulate_media(browser, scheme="light", media=""):
     browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": media, "features": features})
 
 
-def lossy_run():
-    """Return a failure whose finding names a lost message, a late one, and an operation."""
-    builder, verdict = failed_run()
-    late_message_ms = 4400
-    for at_ms in range(4350, SECOND_LEADER_MS, 10):
-        message_id = 100 + at_ms
-        delay_ms = 40 if at_ms == late_message_ms else 2
-        builder.message(at_ms, "n2", "n3", id=message_id, body=msgspec.Raw(b'{"type":"beat"}'))
-        builder.message(at_ms + delay_ms, "n2", "n3", "delivered", id=message_id)
-    return builder, verdict
-
-
 def test_verdict_comes_first(open_page, store):
     browser = open_page(store(*failed_run()))
     lines = browser.find_element(By.TAG_NAME, "main").text.splitlines()
     assert "FAIL" in lines[0]
     assert lines[1] == "election-safety: two leaders in term 1"
-    (next_step,) = (line for line in lines[:12] if line.startswith("Next: "))
+    (next_step,) = (line for line in lines if line.startswith("Next: "))
     assert "chaosctl report --transcript" in next_step, "the page itself is open already"
 
 
@@ -138,70 +124,48 @@ def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
     assert [row.text for row in rows] == ["all nodes", "n2"]
 
 
-def test_diagram_marks_lost_and_late_messages(open_page, store):
-    browser = open_page(store(*lossy_run()))
-    (lost,) = browser.find_elements(By.CSS_SELECTOR, ".message.lost.named:has(.cross)")
-    tooltip = lost.find_element(By.TAG_NAME, "title").get_attribute("textContent")
-    receiver = tooltip.partition(" to ")[2].split(",")[0]
-    lane = browser.find_element(By.XPATH, f"//*[contains(@class, 'lamport')]//*[@class='name'][.='{receiver}']")
-    end = lost.find_element(By.TAG_NAME, "path").get_attribute("d").split()[-1]
-    assert float(end) == float(lane.get_attribute("y")) + 6, "the cross is on the line of the node that did not get it"
-    assert len(browser.find_elements(By.CSS_SELECTOR, ".message.late")) == 1
+def test_diagram_comes_first_and_steps_through_the_states_of_the_nodes(open_page, simulated):
+    browser = open_page(simulated("two-phase-commit/log-after-send"))
+    diagram = browser.find_element(By.CSS_SELECTOR, "main svg")
+    assert "sequence" in diagram.get_dom_attribute("class")
+    assert diagram.rect["y"] + diagram.rect["height"] < 900, "it fits the first screen"
 
+    states = []
+    for _ in browser.find_elements(By.CLASS_NAME, "step"):
+        browser.find_element(By.CSS_SELECTOR, ".stepper .wide").send_keys(Keys.ARROW_DOWN)
+        states.append(" ".join(browser.find_element(By.CLASS_NAME, "states").text.split()))
+    assert states[0] == "n1 running; n2 running; n3 running"
+    assert "n1 down; n2 commits; n3 prepared" in states
+    assert states[-1].endswith("n2 commits; n3 aborts")
 
-def test_keys_zoom_and_pan_a_diagram(open_page, store):
-    browser = open_page(store(*lossy_run()))
-
-    # A viewBox is "x y width height": zooming changes the width, and panning changes x.
-    picture = browser.find_element(By.CSS_SELECTOR, "svg.lamport:has(.lost)")
-    original_view = picture.get_dom_attribute("viewBox")
-    picture.send_keys("+")
-    assert float(picture.get_dom_attribute("viewBox").split()[2]) == 500
-    picture.send_keys(Keys.ARROW_RIGHT)
-    assert float(picture.get_dom_attribute("viewBox").split()[0]) == 375
-    picture.send_keys("0")
-    assert picture.get_dom_attribute("viewBox") == original_view
-
-
-def test_earlier_diagrams_are_collapsed(open_page, store):
-    builder, verdict = lossy_run()
-    builder.message(1000, "n1", "n2", id=1).message(1002, "n1", "n2", "delivered", id=1)
-    verdict["checks"]["election-safety"]["evidence"].insert(0, {"text": "early", "time_ns": 1_000_000_000})
-    pictures = open_page(store(builder, verdict)).find_elements(By.CSS_SELECTOR, "svg.lamport")
-    times = [picture.find_element(By.CLASS_NAME, "axis").get_attribute("textContent") for picture in pictures]
-    assert [picture.is_displayed() for picture in pictures] == [True, False]
-    assert [text[0] for text in times] == ["4", "9"], "4.3 s comes before 0.99 s"
-
-
-def test_arrows_are_labelled(open_page, store):
-    (picture,) = open_page(store(*lossy_run())).find_elements(By.CSS_SELECTOR, "svg.lamport:has(.message)")
-    words = [text.text for text in picture.find_elements(By.CSS_SELECTOR, "text.type")]
-    assert set(words) == {"vote"}
-    assert 10 <= len(words) <= len(picture.find_elements(By.CLASS_NAME, "message")), "at most one label per arrow"
+    browser.find_elements(By.CLASS_NAME, "step")[2].click()
+    assert len(browser.find_elements(By.CSS_SELECTOR, ".step:not(.later)")) == 3
+    browser.find_element(By.XPATH, "//button[.='Show all']").click()
+    assert not browser.find_elements(By.CSS_SELECTOR, ".step.later")
 
 
 def test_print_layout_fits_and_hides_controls(open_page, store):
-    browser = open_page(store(*lossy_run()))
+    browser = open_page(store(*failed_run()))
     emulate_media(browser, media="print")
     widest = browser.execute_script(
         "const shown = [...document.querySelectorAll('main svg, main table')];"
         "return Math.max(...shown.map((e) => e.getBoundingClientRect().right))"
     )
     fits = widest <= browser.execute_script("return document.documentElement.clientWidth")
-    zoom = browser.find_element(By.CLASS_NAME, "zoom").is_displayed()
+    controls = browser.find_element(By.CLASS_NAME, "controls").is_displayed()
     emulate_media(browser)
     assert fits
-    assert not zoom
+    assert not controls
 
 
 def test_controls_are_reachable_by_tab(open_page, store):
-    browser = open_page(store(*lossy_run()))
+    browser = open_page(store(*failed_run()))
     reached = set()
     for _ in range(60):
         webdriver.ActionChains(browser).send_keys(Keys.TAB).perform()
         reached.add(browser.execute_script("return document.activeElement.outerHTML.slice(0, 80)"))
     controls = browser.execute_script(
-        "return [...document.querySelectorAll('button, summary, svg.lamport, .wide, .scroll')]"
+        "return [...document.querySelectorAll('button, summary, .wide, .scroll')]"
         ".filter((e) => e.checkVisibility() && !e.closest('details:not([open]) > :not(summary)'))"
         ".filter((e) => e.matches('[tabindex], button, summary')).map((e) => e.outerHTML.slice(0, 80))"
     )
@@ -239,7 +203,7 @@ def test_large_run_stays_small_and_opens_quickly(open_page):
 
 
 def test_narrow_screen_stays_readable(open_page, store):
-    browser = open_page(store(*lossy_run()))
+    browser = open_page(store(*failed_run()))
     browser.set_window_size(500, 900)  # The narrowest window that Chromium makes.
     script = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
     fits, width = browser.execute_script(script, browser.find_element(By.ID, "nodes"))

@@ -220,7 +220,7 @@ def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
 
 def test_markdown_escapes_node_output(store):
     text = markdown.render(store(*failed_run()))
-    assert "<script>" not in text
+    assert "<script>" not in "".join(text.split("```")[::2]), "outside of code blocks"
     assert "\x1b" not in text
     evidence = next(line for line in text.splitlines() if "led term 1" in line)
     assert "\\*n3\\*" in evidence
@@ -261,7 +261,8 @@ def test_evidence_does_not_repeat_the_time(store):
     verdict["checks"]["election-safety"]["evidence"] = [
         {"text": "n1 led at 4.600 s", "untimed_text": "n1 led", "time_ns": 4_600_000_000}
     ]
-    assert terminal_report(store(builder, verdict)).count("4.600 s") == 1
+    (line,) = (line for line in terminal_report(store(builder, verdict)).splitlines() if "n1 led" in line)
+    assert line.count("4.600 s") == 1
 
 
 def test_a_threshold_line_marks_a_lower_bound(store):

@@ -15,8 +15,10 @@ from chaosctl.history.exploration import EXPLORATION_FILE, ApplicationExploratio
 from chaosctl.history.folder import write_json
 from chaosctl.history.request_flow import request_flow
 from chaosctl.reports import markdown, terminal
-from chaosctl.reports.html import page, sequence
-from chaosctl.reports.request_text import MAX_COLUMNS, request_lines
+from chaosctl.reports.html import page
+from chaosctl.reports.sequence.diagram import ROWS, Arrow
+from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import ASCII
 from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
@@ -29,7 +31,9 @@ FAILED_VERDICT = {
 
 def shop():
     """Return a recording in which the API has accepted order A."""
-    run = RunBuilder(placement={"api": ("api",), "db": ("db",), "worker": ("worker-1", "worker-2")})
+    run = RunBuilder(
+        workload="application", placement={"api": ("api",), "db": ("db",), "worker": ("worker-1", "worker-2")}
+    )
     return run.call(100, 5, f="order", value="A").message(100, "c0", "api", type="order", ids=("A",))
 
 
@@ -53,19 +57,22 @@ def paid_twice(insert="INSERT payments"):
 
 
 def lines_of(run, request="A"):
-    return request_lines(request_flow(run.recording, request), ASCII)
+    """Return each row of the diagram as "sender -> receiver: words", or as the words of a note."""
+    steps = [row.step for row in diagram_of_request(request_flow(run.recording, request)).rows()]
+    routes = [f"{step.senders[0]} -> {step.receivers[0]}: " if isinstance(step, Arrow) else "" for step in steps]
+    return [route + step.text for route, step in zip(routes, steps, strict=True)]
 
 
 def test_text_shows_the_transactions_of_one_request_with_the_fault_and_what_was_repeated():
     assert lines_of(paid_twice()) == [
-        "client -> api   order",
-        "worker -> db    UPDATE accounts",
-        "worker -> db    INSERT payments",
-        "worker -> db    COMMIT",
-        "db -> worker    answer to COMMIT   x connection reset",
-        "worker -> db    UPDATE accounts    again",
-        "worker -> db    INSERT payments    again",
-        "worker -> db    COMMIT             again",
+        "client -> api: order",
+        "worker -> db: UPDATE accounts",
+        "worker -> db: INSERT payments",
+        "worker -> db: COMMIT",
+        "db -> worker: answer to COMMIT (connection reset)",
+        "worker -> db: UPDATE accounts (again)",
+        "worker -> db: INSERT payments (again)",
+        "worker -> db: COMMIT (again)",
     ]
 
 
@@ -73,7 +80,7 @@ def test_crash_between_two_messages_has_its_own_line():
     run = shop().fault(10, 20, "pause", targets=["db"]).fault(115, 118, targets=["worker-1"])
     add_payment(run, 110)
     add_payment(run, 130)
-    assert lines_of(run)[4] == "x worker-1 crashes at 0.115 s"
+    assert lines_of(run)[4] == "worker-1 crashes at 0.115 s"
 
 
 @pytest.mark.parametrize("request_id", ["A", "chosen"])
@@ -91,7 +98,7 @@ def test_message_without_an_id_belongs_to_the_request_whose_trial_hit_it(key, is
     run.message(110, "", "", "dropped", id=run.messages[-1].id, faults=[0])
     trial = {"key": key, "ids": [key], "missed": "", "surplus": [], "unserved": []}
     run.event(200, "runner", "trial_ended", role="runner", trial=trial)
-    assert ("worker -> db    UPDATE jobs   x connection reset" in lines_of(run)) == is_shown
+    assert ("worker -> db: UPDATE jobs (connection reset)" in lines_of(run)) == is_shown
 
 
 def test_unknown_request_has_no_lines():
@@ -103,13 +110,13 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
     for at_ms in range(200, 400):
         add_payment(run, at_ms)
 
-    lines = lines_of(run)
+    lines = diagram_lines(diagram_of_request(request_flow(run.recording, "A")), ASCII, width=80)
     html = page.render(store(run, FAILED_VERDICT))
 
-    assert len(lines) <= 16
-    assert all(len(line) <= MAX_COLUMNS and line.isprintable() for line in lines)
-    assert any("connection reset" in line for line in lines)
-    assert html.count('class="shaft"') == sequence.MAX_STEPS
+    assert len(lines) <= 2 * ROWS
+    assert all(len(line) <= 80 and line.isprintable() and line.isascii() for line in lines)
+    assert any("reset)" in line for line in lines)
+    assert html.count('class="step ') == ROWS
     assert html.count("<script>") == 1  # The page's own.
 
 
@@ -118,7 +125,7 @@ def test_every_report_of_a_failed_run_shows_the_request(store):
     screen = io.StringIO()
     terminal.render(run, Console(file=screen, width=80))
     for report in (screen.getvalue(), markdown.render(run), page.render(run)):
-        assert "✗ connection reset" in report
+        assert "(connection reset)" in report
         assert "--from 100ms --to 131ms" in report
         assert "none active" not in report
         assert "INSERT others" not in report
@@ -143,4 +150,5 @@ def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(st
     html = page.render(run)
 
     assert html.count('class="picture sequence"') == 2
-    assert not any(text in html for text in ("PASS", "<script>", "\x1b"))
+    assert not any(text in html for text in ("PASS", "\x1b"))
+    assert html.count("<script>") == 1  # The page's own.

@@ -46,7 +46,7 @@ def test_long_request_keeps_the_message_that_the_fault_hit(store):
     run = paid_twice()
     for at_ms in range(200, 240):
         add_payment(run, at_ms)
-    assert "✗ connection reset" in render_on_one_screen(store(run, FAILED_VERDICT))
+    assert "(connection reset)" in render_on_one_screen(store(run, FAILED_VERDICT))
 
 
 def test_summary_of_many_experiments_keeps_the_unexpected_one():

@@ -93,6 +93,8 @@ class PointReached(RunnerEvent):
 
     point: str
     nth: int
+    unsynced: list[str] | None = None
+    """If the node crashes here: the keys that it has written, but not synced. They begin with the name of a role."""
 
 
 class UnlabelledTraffic(RunnerEvent):

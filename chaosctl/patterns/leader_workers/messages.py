@@ -130,6 +130,8 @@ class Ask(Message):
 
     survey: int
 
+    is_periodic = True
+
 
 class Told(Message):
     """The newest view that this arbiter has, and whether it suspects the leader in it."""
@@ -138,11 +140,15 @@ class Told(Message):
     view: View
     is_suspected: bool
 
+    is_periodic = True
+
 
 class Claim(Message):
     """A supervisor wants to lead this epoch."""
 
     epoch: int
+
+    caption = "claim, epoch {epoch}"
 
 
 class Claimed(Message):
@@ -151,11 +157,15 @@ class Claimed(Message):
     epoch: int
     view: View
 
+    caption = "claimed, epoch {epoch}"
+
 
 class Lead(Message):
     """The leader tells the arbiters its view. It repeats this as a heartbeat."""
 
     view: View
+
+    is_periodic = True
 
 
 class Followed(Message):
@@ -163,6 +173,8 @@ class Followed(Message):
 
     epoch: int
     version: int
+
+    is_periodic = True
 
 
 class Deposed(Message):
@@ -180,12 +192,16 @@ class Beat(Message):
     epoch: int
     session: int
 
+    is_periodic = True
+
 
 class InStep(Message):
     """I am running, and have saved what I got when I joined."""
 
     epoch: int
     session: int
+
+    is_periodic = True
 
 
 class Join(Message):
@@ -194,12 +210,16 @@ class Join(Message):
     epoch: int
     entries: list[Entry]
 
+    caption = "join"
+
 
 class Joined(Message):
     """The leader's table, which replaces that of the standby."""
 
     session: int
     entries: list[Entry]
+
+    caption = "joined"
 
 
 class Append(Message):
@@ -208,6 +228,8 @@ class Append(Message):
     epoch: int
     session: int
     entries: list[Entry]
+
+    caption = "append to the standby"
 
 
 class AppendOk(Message):
@@ -221,6 +243,8 @@ class Checkpoint(Message):
     session: int
     number: int
     entries: list[Entry]
+
+    caption = "checkpoint"
 
 
 class CheckpointOk(Message):
@@ -236,17 +260,23 @@ class Assign(Message):
     epoch: int
     orders: list[Order]
 
+    caption = "assign, epoch {epoch}"
+
 
 class Done(Message):
     """A worker has done a task. It repeats this until the leader releases the result."""
 
     held: HeldTask
 
+    caption = "done"
+
 
 class Release(Message):
     """The leader needs this result no longer."""
 
     task: int
+
+    caption = "release"
 
 
 class Recall(Message):
@@ -261,6 +291,8 @@ class Recalled(Message):
     epoch: int
     held: list[HeldTask]
 
+    caption = "recalled"
+
 
 # Events.
 
@@ -271,12 +303,16 @@ class LeadsEpoch(Event, tag="became_leader"):
     epoch: int
     by: Reason
 
+    caption = "leads epoch {epoch}"
+
 
 class SteppedDown(Event):
     """A leader knows that it leads no longer."""
 
     epoch: int
     why: str
+
+    caption = "steps down"
 
 
 class Promoted(Event):
@@ -292,6 +328,8 @@ class Serving(Event):
     epoch: int
     tasks: int
     done: int
+
+    caption = "serves, knows {tasks} tasks"
 
 
 class Recovered(Event):
@@ -337,3 +375,5 @@ class Started(Event):
 
     epoch: int
     task: int
+
+    caption = "runs task {task}, epoch {epoch}"

@@ -110,6 +110,8 @@ class Forward(Message):
     gid: str
     steps: list[Effects]
 
+    caption = "forward"
+
 
 class Taken(Message):
     """The request that you forwarded is accepted, and on disk."""
@@ -119,6 +121,8 @@ class Deliver(Message):
     """A message from the outbox. It is repeated until it is confirmed."""
 
     message: OutboxMessage = msgspec.field(name="note")
+
+    caption = "deliver"
 
 
 class Delivered(Message):
@@ -135,11 +139,15 @@ class Statement(Message):
 
     since: Cursor | None = None
 
+    is_periodic = True
+
 
 class StatementOk(Message):
     """The changes among the receipts for the messages of the asking node, by gid."""
 
     receipts: Changes[Receipt]
+
+    is_periodic = True
 
 
 class Correct(Message):
@@ -158,6 +166,8 @@ class StepRefused(Event, tag="refused"):
     gid: str
     cause: str
 
+    caption = "refuses, cause {cause}"
+
 
 class Parked(Event):
     """A message was sent too often, and waits for reconciliation.
@@ -167,6 +177,8 @@ class Parked(Event):
 
     message: str
     tries: int
+
+    caption = "parks the message after {tries} tries"
 
 
 class Reconciled(Event):
@@ -181,6 +193,8 @@ class Discrepancy(Event):
     gid: str
     kind: DiscrepancyKind
 
+    caption = "finds a discrepancy, {kind}"
+
 
 class Repaired(Event):
     """Reconciliation repaired a difference."""
@@ -188,9 +202,13 @@ class Repaired(Event):
     gid: str
     kind: DiscrepancyKind
 
+    caption = "repairs it"
+
 
 class Damaged(Event):
     """An operator damaged a row, to test reconciliation."""
 
     gid: str
     kind: DiscrepancyKind
+
+    caption = "a row is damaged, {kind}"

@@ -1,4 +1,4 @@
-"""The HTML page of one run: the verdict, operations and availability over time, the evidence, and the metrics.
+"""The HTML page of one run: the verdict, a sequence diagram, charts over time, the evidence, and the metrics.
 
 This module collects the values for templates/run.html.j2, and sets up Jinja for all pages. CSS and JavaScript are
 copied into each page, so that it is a single file.
@@ -18,7 +18,6 @@ from chaosctl.errors import ExitCode
 from chaosctl.history.calls import workload_calls
 from chaosctl.history.exploration import ApplicationExploration, read_exploration
 from chaosctl.history.phases import Phases
-from chaosctl.history.request_flow import failed_request
 from chaosctl.history.stored_run import StoredRun
 from chaosctl.metrics.availability_windows import MIN_CHART_OPERATIONS
 from chaosctl.reports import baseline_text, findings_text, summary
@@ -26,9 +25,10 @@ from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
 from chaosctl.reports.html import plots, timeline
-from chaosctl.reports.html.messages import MessageDiagram, message_diagrams
-from chaosctl.reports.html.sequence import sequence_diagram
+from chaosctl.reports.html.sequence import draw
 from chaosctl.reports.html.timeline import MAX_BANDS, Scale, fault_bands
+from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.text import printable
@@ -68,7 +68,6 @@ def _run_page(run: StoredRun) -> str:
     title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"
-    flow = failed_request(run)
     return render_template(
         "run.html.j2",
         title=title,
@@ -76,7 +75,7 @@ def _run_page(run: StoredRun) -> str:
         run=run,
         story=story,
         facts=fact_rows(run, facts_of(run)),
-        request=sequence_diagram(flow) if flow else None,
+        diagram=draw(diagram_of(run)),
         summary=summary,
         symbols=UNICODE,
         scale=scale,
@@ -86,7 +85,7 @@ def _run_page(run: StoredRun) -> str:
         has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
         nodes=timeline.node_lanes(run, phases, scale),
-        evidence=[_check_section(run, phases, check) for check in explain_checks(run, UNICODE)],
+        evidence=[_check_section(run, check) for check in explain_checks(run, UNICODE)],
         folder=printable(str(run.folder)),
     )
 
@@ -99,7 +98,7 @@ def _findings_page(exploration: ApplicationExploration, folder: Path) -> str:
         headline=headline,
         tone=tone_of(exploration.verdict, exploration.exit_code),
         exploration=exploration,
-        diagrams=[sequence_diagram(finding.flow_in(folder)) for finding in exploration.findings],
+        diagrams=[draw(diagram_of_request(finding.flow_in(folder))) for finding in exploration.findings],
         text=findings_text,
         symbols=UNICODE,
         folder=str(folder),
@@ -132,18 +131,13 @@ class _CheckSection(NamedTuple):
     explanation: Explanation
     drawing: Markup | None
     full_drawing: Markup | None
-    diagrams: list[MessageDiagram]
 
 
-def _check_section(run: StoredRun, phases: Phases, check: Explanation) -> _CheckSection:
+def _check_section(run: StoredRun, check: Explanation) -> _CheckSection:
     preview = drawing_of(run.recording, check.result, MAX_PREVIEW_OPERATIONS)
     full_drawing = drawing_of(run.recording, check.result)
-    # A message diagram shows all traffic around the moment of a failure. The check `effects` is about one request to
-    # an application, and most of that traffic belongs to other requests. The page has its sequence diagram instead.
-    shows_messages = check.valid == "fail" and check.name != "effects"
     return _CheckSection(
         explanation=check,
         drawing=_markup(preview),
         full_drawing=_markup(full_drawing) if full_drawing != preview else None,
-        diagrams=message_diagrams(run, check.result, phases, check.decisive_ns) if shows_messages else [],
     )

@@ -1,107 +1,118 @@
-"""The layout of one request as a UML sequence diagram: a lifeline per service, and a row per message.
+"""The layout of a sequence diagram in SVG units. templates/sequence.html.j2 draws it, and page.js steps through it."""
 
-    client          api            db
-      |--- order --->|              |
-      |              |--- COMMIT -->|
-      |              | x- answer ---|   ✗ connection reset
-
-A `Hop` is one recorded message. A `Note` is a row without an arrow: a fault, or the number of steps that were left out.
-Rows show order, not duration. Coordinates are SVG units. templates/sequence.html.j2 draws the result.
-"""
-
-from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Literal, NamedTuple
 
-from chaosctl.history.request_flow import Hop, RequestFlow
 from chaosctl.reports.formatting import time_text
-from chaosctl.reports.request_text import Note, remark_on, rows_of
-from chaosctl.reports.symbols import UNICODE
-from chaosctl.text import printable
+from chaosctl.reports.sequence.diagram import Arrow, Diagram, Note, Row
+from chaosctl.text import printable, shorten
 
-MAX_STEPS = 40
-MAX_LABEL_CHARS = 64
-"""The tooltip has the full text."""
+WIDTH = 1000
+LEFT = 64
+"""Times are to the left of this."""
 
-# The lifelines share this range. Times are to the left of it, and remarks to the right.
-LEFT = 50
-RIGHT = 850
-
-CHAR_WIDTH = 7
-
-LOST_GAP = 14
-"""The arrow of a lost message ends this far from its receiver."""
+MAX_SPACING = 260
+CHAR_WIDTH = 8
 
 
-@dataclass(frozen=True)
-class Arrow:
-    """One message. All texts are printable, but not escaped."""
+class Heading(NamedTuple):
+    """The box above a lifeline."""
 
-    hop: Hop
-    from_x: int
-    to_x: int
-    label_x: int
-    """The middle of the label."""
-    label: str
-    time: str
-    remark: str
-    """What a fault did to the message, or that it was sent again."""
-    tooltip: str
-
-
-@dataclass(frozen=True)
-class Lifeline:
-    """One service, with all its replicas."""
-
-    name: str
     x: int
+    name: str
+    roles: str
+
+
+class Words(NamedTuple):
+    """Text that starts or ends at `x`, as `anchor` says."""
+
+    text: str
+    x: int
+    anchor: Literal["start", "end"]
 
 
 @dataclass(frozen=True)
-class SequenceDiagram:
-    """Lifelines in order of first appearance, and rows from top to bottom."""
+class DrawnRow:
+    """A row. An arrow has `senders` and `heads`, and a note has `marks`."""
 
-    request_id: str
-    lifelines: list[Lifeline]
-    rows: list[Arrow | Note]
+    row: Row
+    classes: str
+    time: str
+    words: Words
+    senders: list[int]
+    heads: list[tuple[int, int, bool]]
+    """For each arrowhead: the x of its lifeline, 1 if it points right or else -1, and whether the message was lost."""
+    marks: list[int]
 
 
-def sequence_diagram(flow: RequestFlow) -> SequenceDiagram | None:
-    """Return the diagram of a request, or None if none of its messages was recorded."""
-    rows = rows_of(flow, MAX_STEPS, UNICODE)
-    hops = [row for row in rows if isinstance(row, Hop)]
-    if not hops:
+@dataclass(frozen=True)
+class Drawing:
+    """A diagram with coordinates. Its texts are printable, but not escaped."""
+
+    headings: list[Heading]
+    heading_width: int
+    rows: list[DrawnRow]
+    wall_x: int
+    caption: str
+
+
+def draw(diagram: Diagram | None) -> Drawing | None:
+    """Lay out a diagram. Return None if there is nothing to draw."""
+    if diagram is None or not diagram.lifelines:
         return None
-
-    # Each service gets an equal part of the width, with its lifeline in the middle.
-    services = dict.fromkeys(service for hop in hops for service in (hop.sender, hop.receiver))
-    spacing = (RIGHT - LEFT) // len(services)
-    x_by_service = {service: LEFT + spacing * number + spacing // 2 for number, service in enumerate(services)}
-    name_chars = max(4, spacing // CHAR_WIDTH - 1)  # One character stays free between two names.
-    return SequenceDiagram(
-        request_id=printable(flow.id),
-        lifelines=[Lifeline(printable(service, name_chars), x) for service, x in x_by_service.items()],
-        rows=[_arrow(row, x_by_service) if isinstance(row, Hop) else row for row in rows],
+    spacing = min(MAX_SPACING, (WIDTH - LEFT) // len(diagram.lifelines))
+    x_by_name = {name: LEFT + spacing * number + spacing // 2 for number, (name, _) in enumerate(diagram.lifelines)}
+    room = max(4, spacing // 6 - 2)
+    return Drawing(
+        headings=[
+            Heading(x_by_name[name], printable(name.strip(), room), printable(", ".join(roles), room))
+            for name, roles in diagram.lifelines
+        ],
+        heading_width=min(spacing - 8, 190),
+        rows=[
+            _draw_arrow(row, row.step, x_by_name)
+            if isinstance(row.step, Arrow)
+            else _draw_note(row, row.step, x_by_name)
+            for row in diagram.rows()
+        ],
+        wall_x=LEFT + spacing * diagram.wall[0] if diagram.wall else 0,
+        caption=diagram.caption,
     )
 
 
-def _arrow(hop: Hop, x_by_service: Mapping[str, int]) -> Arrow:
-    from_x, to_x = x_by_service[hop.sender], x_by_service[hop.receiver]
-    gap = LOST_GAP if to_x > from_x else -LOST_GAP
-    label = printable(hop.label, MAX_LABEL_CHARS)
-
-    # The label is centred on the arrow, unless it would then leave the diagram.
-    half_label = CHAR_WIDTH * len(label) // 2
-    label_x = (from_x + to_x) // 2
-    label_x = max(label_x, LEFT + half_label)
-    label_x = min(label_x, RIGHT - half_label)
-
-    return Arrow(
-        hop=hop,
-        from_x=from_x,
-        to_x=to_x - gap if hop.is_lost else to_x,
-        label_x=label_x,
-        label=label,
-        time=time_text(hop.start_ns),
-        remark=remark_on(hop, UNICODE),
-        tooltip=printable(f"{hop.sender} to {hop.receiver}: {hop.label}"),
+def _draw_arrow(row: Row, arrow: Arrow, x_by_name: dict[str, int]) -> DrawnRow:
+    senders = [x_by_name[name] for name in arrow.senders]
+    heads = [
+        (x_by_name[name], direction, name in arrow.lost)
+        for name in arrow.receivers
+        for direction in (1, -1)
+        if any((x_by_name[name] - sender) * direction > 0 for sender in senders)
+    ]
+    # The label stands where the reader's eye starts: at the sender, on the side to which the arrow goes.
+    goes_right = any(direction > 0 for _, direction, _ in heads)
+    words = (
+        _words(arrow.text, min(senders) + 10, "start") if goes_right else _words(arrow.text, max(senders) - 10, "end")
     )
+    is_lost = len(arrow.lost) == len(arrow.receivers)
+    classes = "arrow" + " answer" * arrow.is_answer + " hit" * (arrow.is_hit or is_lost)
+    return DrawnRow(row, classes, time_text(arrow.time_ns), words, senders, heads, marks=[])
+
+
+def _draw_note(row: Row, note: Note, x_by_name: dict[str, int]) -> DrawnRow:
+    marks = sorted(x_by_name[name] for name in note.lifelines)
+    if not marks:
+        words = _words(note.text, LEFT + 10, "start")
+    elif CHAR_WIDTH * len(note.text) < WIDTH - marks[-1] or 2 * marks[-1] < WIDTH:
+        words = _words(note.text, marks[-1] + 14, "start")
+    else:
+        words = _words(note.text, marks[0 if CHAR_WIDTH * len(note.text) < marks[0] - LEFT else -1] - 14, "end")
+    time = "" if note.kind == "gap" else time_text(note.time_ns)
+    classes = f"note is-{note.kind}" + " across" * (not marks)
+    return DrawnRow(row, classes, time, words, senders=[], heads=[], marks=marks)
+
+
+def _words(text: str, x: int, anchor: Literal["start", "end"]) -> Words:
+    """Place words at `x`, or as close to it as the edges of the picture allow."""
+    text = shorten(text, (WIDTH - LEFT) // CHAR_WIDTH)
+    width = CHAR_WIDTH * len(text)
+    return Words(text, min(x, WIDTH - width) if anchor == "start" else max(x, LEFT + width), anchor)

@@ -1,0 +1,197 @@
+"""Tells which client operation caused each message and event, so that a diagram can follow a few operations.
+
+A *thread* is an operation with all that it caused. The logs do not record causes, so they are inferred, in this order:
+
+1. A reply belongs to the thread of its request.
+2. A row with the ID of a transaction or a task belongs to the thread in which that ID first appeared.
+3. Any other row belongs to the thread of the message that its node has just received, or has waited for the disk with.
+
+What remains is *background*: a node did it because a timer fired. So is every message of an election.
+
+A wrong guess only puts a row into the wrong thread. Each row that a diagram shows is in the logs.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+import msgspec
+
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.transcript import rows_in_order
+from chaosctl.units import NS_PER_MS
+
+MAX_ROWS = 60_000
+"""Reading stops after this many rows of the time span."""
+
+REACTION_NS = 3 * NS_PER_MS
+"""How soon a real process reacts to a message. A simulated node reacts in the same instant."""
+
+MAX_REMEMBERED_DELIVERIES = 64
+
+WORK_ID_FIELDS = ("gid", "message", "task")
+
+MIN_PERIODIC_BEATS = 8
+"""A type that timers send so often, and through most of the time span, is periodic even if no class says so."""
+
+Thread = int | None
+"""The index of an operation's invocation. None stands for the background."""
+
+
+@dataclass
+class Sent:
+    """A message, and what became of it."""
+
+    row: MessageRow
+    fields: dict[str, Any]
+    thread: Thread
+    is_periodic: bool
+    lost_because: str = ""
+    delivered_ns: int | None = None
+    faults: set[int] = field(default_factory=set)
+    """The fault occurrences that affected it."""
+
+
+@dataclass
+class Delivered:
+    """A copy of a message arrived."""
+
+    time_ns: int
+    message: Sent
+
+
+@dataclass
+class Emitted:
+    """An event of a node or of the runner."""
+
+    row: EventRow
+    thread: Thread
+
+
+Entry = Sent | Delivered | Emitted | FaultRow | Operation
+
+
+def entries_between(recording: Recording, start_ns: int, end_ns: int) -> list[Entry]:
+    """Return what happened in a closed time span, in order. Raises BadInput for a damaged log."""
+    tracker = _Tracker(recording)
+    entries: list[Entry] = []
+    for row in rows_in_order(recording):
+        if row.time > end_ns or len(entries) >= MAX_ROWS:
+            break
+        if row.time >= start_ns and (entry := tracker.entry(row)):
+            entries.append(entry)
+    _mark_periodic([entry for entry in entries if isinstance(entry, Sent)], recording.info.election_messages)
+    return entries
+
+
+class _Tracker:
+    """Follows the rows of a run in order, and remembers what the next ones may refer to."""
+
+    def __init__(self, recording: Recording) -> None:
+        self._info = recording.info
+        self._reaction_ns = 0 if recording.info.is_simulated else REACTION_NS
+        self._messages: dict[int, Sent] = {}
+        self._requests: dict[tuple[str, int | None], Sent] = {}  # By sender and msg_id.
+        self._operations: dict[str, Thread] = {}  # The latest of each client.
+        self._transactions: dict[str, Thread] = {}
+        self._event_ids: set[str] = set()
+        self._causes: defaultdict[str, deque[tuple[int, Thread]]] = defaultdict(
+            lambda: deque(maxlen=MAX_REMEMBERED_DELIVERIES)
+        )
+
+    def entry(self, row: Operation | EventRow | MessageRow | FaultRow) -> Entry | None:
+        match row:
+            case MessageRow():
+                return self._sent(row) if row.status == "sent" else self._arrived(row)
+            case EventRow():
+                return self._emitted(row)
+            case Operation(type="invoke"):
+                self._operations[row.client] = row.index
+        return row
+
+    def _sent(self, row: MessageRow) -> Sent:
+        fields = _fields_of(row)
+        request = self._requests.get((row.dest, row.in_reply_to)) if row.in_reply_to is not None else None
+        if row.process in self._operations:
+            thread = self._operations[row.process]
+        elif row.type in self._info.election_messages:
+            thread = None
+        elif request is not None:
+            thread = request.thread
+        else:
+            thread = self._thread_of(row.process, row.time, fields)
+        is_periodic = row.type in self._info.periodic_messages
+        message = self._messages[row.id] = Sent(row, fields, None if is_periodic else thread, is_periodic)
+        self._requests[row.src or row.process, row.msg_id] = message
+        return message
+
+    def _arrived(self, row: MessageRow) -> Delivered | None:
+        message = self._messages.get(row.id)
+        if message is None:
+            return None
+        message.faults.update(row.faults)
+        if row.status == "dropped":
+            message.lost_because = "" if message.delivered_ns is not None else row.why
+            return None
+        message.lost_because = ""
+        if message.delivered_ns is None:
+            message.delivered_ns = row.time
+        if not message.is_periodic:
+            self._causes[message.row.dest].append((row.time, message.thread))
+        return Delivered(row.time, message)
+
+    def _emitted(self, row: EventRow) -> Emitted | None:
+        if row.role == RUNNER and row.event == "synced":
+            # The handler that waited for the disk goes on now.
+            duration_ns = row.fields.get("duration_ns")
+            began_ns = row.time - duration_ns if isinstance(duration_ns, int) else row.time
+            self._causes[row.node].append((row.time, self._thread_of(row.node, began_ns, {})))
+            return None
+        if row.id in self._event_ids:  # A node sends its durable events again after a restart.
+            return None
+        if row.id:
+            self._event_ids.add(row.id)
+        return Emitted(row, self._thread_of(row.node, row.time, row.fields))
+
+    def _thread_of(self, node: str, time_ns: int, fields: dict[str, Any]) -> Thread:
+        recent = (thread for at_ns, thread in reversed(self._causes[node]) if 0 <= time_ns - at_ns <= self._reaction_ns)
+        cause = next(recent, None)
+        gid = next(_work_ids(fields), None)
+        if gid is None:
+            return cause
+        # "g/back" is the compensation of "g". A transaction that began before the time span has a thread of its own.
+        unknown_operation = -1 - len(self._transactions)
+        return self._transactions.setdefault(gid.partition("/")[0], unknown_operation if cause is None else cause)
+
+
+def _fields_of(row: MessageRow) -> dict[str, Any]:
+    try:
+        return msgspec.json.decode(row.body, type=dict[str, Any])
+    except (msgspec.DecodeError, RecursionError):
+        return {}
+
+
+def _work_ids(fields: dict[str, Any]) -> Iterator[str]:
+    """Yield the IDs of transactions and tasks in a message or an event, and in the objects directly inside it."""
+    for table in (fields, *fields.values()):
+        if isinstance(table, dict):
+            yield from (str(table[key]) for key in WORK_ID_FIELDS if isinstance(table.get(key), str | int))
+
+
+def _mark_periodic(messages: list[Sent], election_types: tuple[str, ...]) -> None:
+    """Recognise the heartbeats of systems that do not declare them, and messages that are only sometimes one."""
+    beats: defaultdict[str, set[int]] = defaultdict(set)
+    background = [message for message in messages if message.thread is None]
+    for message in background:
+        beats[message.row.type].add(message.row.time // REACTION_NS)
+    span = (messages[-1].row.time - messages[0].row.time) // REACTION_NS if messages else 0
+    periodic = {
+        message_type
+        for message_type, times in beats.items()
+        if len(times) >= MIN_PERIODIC_BEATS and 2 * (max(times) - min(times)) > span
+    }.difference(election_types)
+    for message in background:
+        message.is_periodic |= message.row.type in periodic
