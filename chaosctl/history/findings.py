@@ -194,7 +194,7 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     checks: dict[str, CheckResult] = {}
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""
-    """The effect of a busy machine, if it changed a result or chaosctl could not keep the rate."""
+    """How a busy machine disturbed the run, if it did. Times and rates then describe the machine too."""
     why_cites_disturbance: bool = False
     """Whether `why` includes `disturbance`, so that reports need not repeat it."""
 

@@ -2,7 +2,7 @@
 
 A busy machine can disturb a run in three ways, and each has its event:
 
-    MachineBusy    a process *stalled*: it got no CPU for so long that, for example, a timeout could expire
+    MachineBusy    a process *stalled*: it waited for a CPU or the disk for so long that a timeout could expire
     MessagesLate   messages took much longer on average than the latency in the experiment file
     RateNotKept    chaosctl itself sent too many operations late
 
@@ -14,7 +14,7 @@ from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateN
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runtimes.cpu_probe import slowdown_for
-from chaosctl.runtimes.delays import MachineDelay
+from chaosctl.runtimes.delays import MachineDelay, Stall
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.units import NS_PER_MS, NS_PER_S
 from chaosctl.workloads.operation_log import Tally
@@ -27,7 +27,7 @@ ms, and two-phase commit lost 10 to 40 % of its availability. A slowdown of 4 re
 """
 
 MAX_SYNC_DELAY_NS = 50 * NS_PER_MS
-"""A longer delay of a sync comes from a fault that paused the node, not from the machine."""
+"""A sync that the disk delays for longer is a stall of its node. Shorter delays count only on average."""
 
 MAX_LAGGED_SHARE = 0.02
 """If chaosctl sends a larger share of the operations late, it has not kept the rate."""
@@ -41,22 +41,29 @@ class Lateness:
         self._runtime = runtime
         self._journal = journal
         self._sync_delay_ns = 0
+        self._sync_stalls: list[tuple[str, Stall]] = []
 
     def begin(self) -> None:
         """Discard the delays from before time 0."""
         self._runtime.take_delay()
 
-    def saw_sync(self, late_ns: int) -> None:
-        """Note that a node's sync took this much longer than the experiment says."""
-        if self._journal.has_begun:
-            self._sync_delay_ns += min(late_ns, MAX_SYNC_DELAY_NS)
+    def saw_sync(self, node: str, late_ns: int) -> None:
+        """Note that a node's sync took this much longer than the experiment says, and that no fault is to blame."""
+        if not self._journal.has_begun:
+            return
+        self._sync_delay_ns += min(late_ns, MAX_SYNC_DELAY_NS)
+        if late_ns > MAX_SYNC_DELAY_NS:
+            self._sync_stalls.append((node, Stall(self._runtime.now_ns() - late_ns, late_ns)))
 
     def record_delays(self, message_count: int) -> None:
         """Record an event if a process stalled, or messages were late, by enough to change the run."""
         delay = self._runtime.take_delay()
-        if not (delay.longest_ns or delay.mean_ns or self._sync_delay_ns):
+        if not (delay.longest_ns or delay.mean_ns):
             return  # Always the case in a simulation.
-        self._record_stalls(delay)
+        for node, stall in self._sync_stalls:
+            if stall.length_ns > delay.longest_ns:
+                delay = delay._replace(process=node, longest_ns=stall.length_ns)
+        self._record_stalls(delay._replace(stalls=delay.stalls + tuple(stall for _, stall in self._sync_stalls)))
         # A slow sync delays the answer that waits for it, so its delay is added to that of the messages.
         sync_delay_per_message_ns = self._sync_delay_ns / max(1, message_count)
         self._record_late_messages(delay.mean_ns + sync_delay_per_message_ns)

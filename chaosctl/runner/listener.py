@@ -104,7 +104,9 @@ class NodeListener:
                 self._on_event(node, report)
             case SyncReport():
                 self._journal.event(Synced, node=node, writes=report.writes, duration_ns=report.duration_ns)
-                self._lateness.saw_sync(report.late_ns)
+                began_ns = self._journal.now_ns() - (report.duration_ns or 0)
+                if self._members.by_name[node].resumed_ns <= began_ns:  # Otherwise a pause has made it late.
+                    self._lateness.saw_sync(node, report.late_ns)
             case PointReport():
                 self._on_point(node, report)
             case ProblemReport():

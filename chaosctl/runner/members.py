@@ -67,6 +67,8 @@ class Member(msgspec.Struct):
     is_exiting: bool = False
     """A fault has killed or terminated the process, but its exit has not been reported yet."""
     is_paused: bool = False
+    resumed_ns: int = 0
+    """The run time at which its last pause ended."""
     disk_fault: Literal["active", "ended"] | None = None
     """Whether a disk fault has hit this incarnation, and whether that fault has ended.
 
@@ -316,6 +318,7 @@ class Members:
         member = self.by_name[name]
         if member.is_paused:
             member.is_paused = False
+            member.resumed_ns = self._journal.now_ns()
             if member.is_live:
                 self._runtime.resume(name)
 

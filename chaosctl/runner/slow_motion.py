@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from chaosctl.errors import ExitCode, require_linux
-from chaosctl.runner.plan import Plan
+from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
@@ -21,8 +21,7 @@ def run_slow_enough(
 ) -> RunResult:
     """Run a plan on real processes, in slow motion if this machine's delays would change the outcome.
 
-    If the machine becomes busy later and the verdict is therefore unknown, repeat the run once, more slowly. `notify`
-    receives notices for the user.
+    If the machine disturbs the run all the same, repeat it more slowly. `notify` receives notices for the user.
     """
     require_linux()
     if not plan.can_run_slower:
@@ -33,19 +32,31 @@ def run_slow_enough(
     if slowdown > 1:
         why = "This machine is busy" if node_count <= MANY_NODES else f"{node_count} nodes share this machine"
         notify(f"{why}: running {slowdown:g} times slower.")
-    first_run = run_on_processes(plan, results_folder, watch, slowdown)
-    if first_run.exit_code != ExitCode.UNKNOWN:
-        return first_run
+    run = run_on_processes(plan, results_folder, watch, slowdown)
+    while slowdown := slowdown_to_repeat(run, slowdown):
+        notify(f"This machine became busy during the run: repeating it {slowdown:g} times slower.")
+        # The workload remembers the run, such as the locks that its clients hold, so each run needs a new one.
+        fresh_plan = make_plan(plan.experiment, plan.seed, plan.pattern, lambda _name: type(plan.workload))
+        repetition = run_on_processes(fresh_plan, results_folder, watch, slowdown)
 
-    needed_slowdown = min(MAX_AUTO_SLOWDOWN, slowdown_needed(first_run.recording))
-    if needed_slowdown <= slowdown:
-        return first_run
-    notify(f"This machine became busy during the run: repeating it {needed_slowdown:g} times slower.")
-    second_run = run_on_processes(plan, results_folder, watch, needed_slowdown)
+        # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the
+        # same way twice, so a repetition without a finding may simply have missed that bug. We keep the unknown.
+        has_finding = repetition.verdict.verdict == "fail" or repetition.verdict.has_suspected_check
+        if run.verdict.has_suspected_check and not has_finding and not repetition.interrupted:
+            notify("The repetition found nothing, but it cannot clear what a check found before.")
+            break
+        run = repetition
+    return run
 
-    # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the same
-    # way twice, so a second run that passes may simply have missed that bug. We keep the first verdict, unknown.
-    if first_run.verdict.has_suspected_check and second_run.verdict.verdict == "pass":
-        notify("The repetition passed, but it cannot clear what a check found in the first run.")
-        return first_run
-    return second_run
+
+def slowdown_to_repeat(run: RunResult, slowdown: float) -> float:
+    """Return the slowdown at which to repeat a run that had `slowdown`, or 0 if the run stands.
+
+    It stands if the machine did not disturb it, or if it was as slow as chaosctl ever chooses. A failure stands too,
+    because it may not show again. Each repetition is at least twice as slow, so that there are five at most.
+    """
+    is_proven_failure = run.verdict.verdict == "fail" and run.exit_code != ExitCode.UNKNOWN
+    needed = slowdown_needed(run.recording)
+    if not needed or slowdown >= MAX_AUTO_SLOWDOWN or is_proven_failure or run.interrupted:
+        return 0
+    return min(MAX_AUTO_SLOWDOWN, max(needed, 2 * slowdown))

@@ -30,7 +30,6 @@ from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
-from chaosctl.verdict.machine import is_disturbed
 
 AVAILABILITY_WINDOWS = 80
 """How many equal periods a run is divided into, for the chart of its availability over time."""
@@ -76,7 +75,7 @@ class ColumnResult(SeedResult, kw_only=True):
             ),
             metrics=flatten_metrics(metrics),
             lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
-            is_disturbed=is_disturbed(run.recording),
+            is_disturbed=bool(run.verdict.disturbance),
             windows=tuple(availability_windows(run.recording, AVAILABILITY_WINDOWS)),
             folder=str(run.folder or ""),
         )

@@ -4,7 +4,7 @@ With a slowdown of 4, one second of the nodes' time takes four real seconds. Eve
 that the machine needed, and a larger slowdown makes that part smaller. Latencies are therefore comparable only at the
 same slowdown, and all runs get the largest one that any column needs.
 
-A busy machine may still leave a run without a verdict. Then the whole comparison starts over, once, at a larger one.
+A busy machine may still disturb a run. Then the whole comparison starts over, once, at a larger one.
 """
 
 from collections import deque
@@ -12,15 +12,14 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
-from chaosctl.errors import ExitCode, RunError, require_linux
+from chaosctl.errors import RunError, require_linux
 from chaosctl.experiment.dump import dump
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runtimes.cpu_probe import MAX_AUTO_SLOWDOWN, choose_slowdown
+from chaosctl.runner.slow_motion import slowdown_to_repeat
+from chaosctl.runtimes.cpu_probe import choose_slowdown
 from chaosctl.search.compare import ColumnJob, ColumnResult, Comparison, FinishedJobs, RunJobs
 from chaosctl.search.seed_job import SeedJob, plan_of
-from chaosctl.verdict.machine import slowdown_needed
 
 
 def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:
@@ -52,8 +51,7 @@ def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *
         if run.verdict.verdict == "fail" or run.verdict.has_suspected_check:
             may_start_over = False
 
-        slowdown = _slowdown_for_verdict(run)
-        if may_start_over and slowdown is not None and slowdown > comparison.slowdown:
+        if may_start_over and (slowdown := slowdown_to_repeat(run, comparison.slowdown)):
             comparison.start_over(slowdown)
             pending_jobs = deque(all_jobs)
             may_start_over = False
@@ -64,10 +62,3 @@ def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *
 def _slowdown_for_plan(plan: Plan) -> float:
     """Return the slowdown that a plan would get if it ran alone."""
     return choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, len(plan.nodes))
-
-
-def _slowdown_for_verdict(run: RunResult) -> float | None:
-    """Return the slowdown that an unknown run needs to get a verdict, or None for any other run."""
-    if run.exit_code != ExitCode.UNKNOWN:
-        return None
-    return min(MAX_AUTO_SLOWDOWN, slowdown_needed(run.recording))

@@ -7,6 +7,6 @@ Start reading at `decide`, which uses the other modules:
 - `liveness`: whether the system had enough time for something that has not happened yet.
 - `thresholds`: whether the metrics meet the limits in the experiment file.
 - `coverage` and `steady_state`: whether the run tested anything.
-- `machine` and `margin`: how far a busy machine may have changed a result.
+- `machine`: whether a busy machine disturbed the run.
 - `advice`: what the user can change to turn an unknown result into a verdict.
 """

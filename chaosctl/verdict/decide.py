@@ -6,7 +6,7 @@ whether the run tested anything. The worst of them wins: `fail` outranks `unknow
 The exit code compares the verdict with what the experiment expects. An experiment with a planted bug expects `fail`,
 and is as expected if every check that it names in `expect.violates` has failed.
 
-The verdict comes with one sentence that explains it, and with a remark if a busy machine may have changed it.
+The verdict comes with one sentence that explains it, and with a remark if a busy machine disturbed the run.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,7 +27,7 @@ from chaosctl.user_code import is_user_file
 from chaosctl.verdict.advice import not_applicable
 from chaosctl.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
-from chaosctl.verdict.machine import describe_busy_machine, describe_missed_rate, is_disturbed
+from chaosctl.verdict.machine import describe_busy_machine, describe_disturbance
 from chaosctl.verdict.needs import check_needs
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.verdict.thresholds import judge_thresholds
@@ -59,7 +59,9 @@ def judge(
 
     exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
     main_reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
-    disturbance = _disturbance_of(recording, [*doubts, *checks.values(), *thresholds])
+    # A delay that is too brief to disturb the run may still have left one result unknown.
+    explanations = [doubt.disturbance for doubt in doubts] + [check.disturbance for check in checks.values()]
+    disturbance = describe_disturbance(recording) or next(filter(None, explanations), "")
     summary = main_reason.text
     cited_disturbances = [main_reason.disturbance]
     if remark is not None:
@@ -129,9 +131,8 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
 
     if must_fail and result.valid is Verdict.PASS:
         # A planted bug may show only if events happen in an exact order, and a busy machine can change that order.
-        # One delay is enough for a built-in pattern. For a user's system, the whole run must have been disturbed.
         busy = describe_busy_machine(recording)
-        if busy and (recording.info.pattern or is_disturbed(recording)):
+        if busy and describe_disturbance(recording):
             return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
 
@@ -173,13 +174,6 @@ def _with_overriding_reason(
     if advice and recording.complete:
         return [_Reason(advice, cause="short-timeouts"), *doubts]
     return doubts
-
-
-def _disturbance_of(recording: Recording, results: Sequence[_Reason | CheckResult | ThresholdResult]) -> str:
-    """Return how a busy machine changed a result, or "". If chaosctl sent operations late, always say that."""
-    if missed_rate := describe_missed_rate(recording):
-        return missed_rate
-    return next((result.disturbance for result in results if result.disturbance), "")
 
 
 def _main_reason(

@@ -1,4 +1,4 @@
-"""Estimates how far a busy machine may have changed the result of a run, and describes that to the user.
+"""Tells whether a busy machine disturbed a run, and describes that to the user.
 
 On real processes, a node that waits for the processor looks like a slow node. Its peers time out, and an election may
 follow that no fault caused. The verdict must not blame the system for that. So the runner measures the machine, and
@@ -8,9 +8,12 @@ records three events:
 - `MessagesLate`: messages were late on average.
 - `RateNotKept`: chaosctl sent operations later than the workload's rate requires.
 
-From these, `time_lost_ns` tells checks how much of an interval does not count. The `describe_` functions put the events
-into words, and usually advise a *slowdown*: a factor that stretches all times of the experiment, so that the same
-delays matter less. `margin.py` estimates the effect on metrics.
+A run with these is *disturbed*. Its metrics may be off by any amount: one late heartbeat may start an outage
+that lasts for the rest of a fault. So one rule holds. A disturbed run is repeated with a *slowdown*, a factor that
+stretches all times of the experiment, if that is possible (`runner/slow_motion.py`). Otherwise reports mark its times
+and rates, and its thresholds on them are unknown. Violations still fail.
+
+For checks that wait for something to happen, `time_lost_ns` tells how much of an interval does not count.
 """
 
 from collections.abc import Iterable
@@ -24,8 +27,10 @@ from chaosctl.units import NS_PER_MS
 DELAY_COST = 3
 """A delay disturbs a system for this many times its length: queues must drain, and a leader may be elected."""
 
+MAX_BRIEF_DELAY_NS = 100 * NS_PER_MS
 MAX_LOST_SHARE = 0.05
-"""If delays take more of a run than this, its metrics cannot be compared with those of other runs."""
+"""For a user's system, chaosctl only assumes a short timeout. Delays beyond it disturb no run if each is brief and they
+cost at most this share of the run. Most machines have a few of those."""
 
 MAX_ADVISED_SLOWDOWN = 100
 """We advise no greater slowdown. With this one, a run of 5 s already takes more than 8 minutes."""
@@ -58,25 +63,13 @@ def lost_to_delays_ns(delays: Iterable[Delay], start_ns: int, end_ns: int, min_d
     return total_ns
 
 
-def longest_disturbance_ns(recording: Recording) -> int:
-    """Return the length of the longest interval that delays disturbed without a break."""
-    return max((end - start for start, end in _disturbed_spans(_long_delays(recording))), default=0)
-
-
-def is_disturbed(recording: Recording) -> bool:
-    """Return whether the machine changed the timing of the run as a whole."""
-    end_ns = recording.info.end_ns
-    is_late = bool(events_of(recording, RateNotKept, MessagesLate))
-    return is_late or time_lost_ns(recording, 0, end_ns) > MAX_LOST_SHARE * end_ns
-
-
 def _long_delays(recording: Recording) -> list[Delay]:
     """Return the start and length of each delay that was longer than a timeout."""
     events = [event for event in events_of(recording, MachineBusy) if event.timeout_key != SCRIPT_ORDER_KEY]
     return [delay for event in events for delay in event.delays]
 
 
-def _disturbed_spans(delays: Iterable[Delay], min_delay_ns: float = 0) -> list[Span]:
+def _disturbed_spans(delays: Iterable[Delay], min_delay_ns: float) -> list[Span]:
     """Return the intervals that delays disturbed."""
     return merge_spans(
         (round(start_ns), round(start_ns + DELAY_COST * length_ns))
@@ -89,8 +82,13 @@ def _disturbed_spans(delays: Iterable[Delay], min_delay_ns: float = 0) -> list[S
 
 
 def describe_disturbance(recording: Recording) -> str | None:
-    """Return what the machine did to the run, and what to do about it; None if it did nothing."""
-    return describe_missed_rate(recording) or describe_busy_machine(recording) or describe_late_messages(recording)
+    """Return how the machine disturbed the run, and what to do about it; None if the run is not disturbed."""
+    end_ns = recording.info.end_ns
+    has_stalled = time_lost_ns(recording, 0, end_ns) > MAX_LOST_SHARE * end_ns or any(
+        event.timeout_key or event.delay_ns > MAX_BRIEF_DELAY_NS for event in events_of(recording, MachineBusy)
+    )
+    stall = describe_busy_machine(recording) if has_stalled else None
+    return describe_missed_rate(recording) or stall or describe_late_messages(recording)
 
 
 def describe_busy_machine(recording: Recording) -> str | None:

@@ -8,10 +8,9 @@ Its result is unknown in three cases:
 
 - The selection matches no value of the run, or several.
 - The run has only a lower bound, and a higher value would change the result. "At least 2 s" says nothing about max = 3.
-- The value is within the *margin* of the threshold: the amount by which a busy machine may have moved it.
+- A busy machine disturbed the run (see `machine.py`), and the metric depends on time.
 """
 
-import math
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -20,10 +19,8 @@ from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.measurements import MeasuredValue, RunMetrics
 from chaosctl.history.recording import Recording
-from chaosctl.metrics import depends_on_time, load
-from chaosctl.metrics.metric import Metric
-from chaosctl.verdict.machine import describe_disturbance, is_disturbed
-from chaosctl.verdict.margin import metric_margin
+from chaosctl.metrics import depends_on_time
+from chaosctl.verdict.machine import describe_disturbance
 from chaosctl.verdict.result import Verdict
 
 
@@ -32,9 +29,9 @@ def judge_thresholds(
 ) -> list[ThresholdResult]:
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
     results = [_judge_threshold(threshold, metrics) for threshold in thresholds]
+    disturbance = describe_disturbance(recording)
     for result in results:
-        disturbance = describe_disturbance(recording)
-        if disturbance and _machine_may_explain(result, recording):
+        if disturbance and _machine_may_explain(result):
             result.is_suspected = result.valid == Verdict.FAIL  # It may still be a real failure.
             result.valid = Verdict.UNKNOWN.value
             result.why = disturbance
@@ -42,40 +39,13 @@ def judge_thresholds(
     return results
 
 
-def _machine_may_explain(result: ThresholdResult, recording: Recording) -> bool:
-    """Return whether the result could be different on an idle machine."""
-    if result.value is None or result.valid == Verdict.UNKNOWN:
-        return is_disturbed(recording)
-    metric = load(result.metric)
-    low = -math.inf if result.min is None else result.min
-    high = math.inf if result.max is None else result.max
-
-    if not depends_on_time(result.metric):
-        # The metric counts damage, such as lost writes. Delays cause none, so a value above `max` is a real failure.
-        # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
-        return result.value < low
-
-    margin = metric_margin(recording, result.value, metric.unit, metric.better, result.phase)
-    if result.valid == Verdict.FAIL:
-        # Without a known margin, the machine can explain any value.
-        return margin is None or low - margin <= result.value <= high + margin
-    return _may_be_too_good(metric, result.value, margin or 0, low, high)
-
-
-def _may_be_too_good(metric: Metric, value: float, margin: float, low: float, high: float) -> bool:
-    """Return whether a threshold that is met could be missed on an idle machine, where the value would be better.
-
-    A threshold can demand a bad value, such as an availability of at most 0.5 during a partition. If we measured 0.45
-    with a margin of 0.1, an idle machine could have reached 0.55.
-    """
-    if metric.better == "higher":
-        ceiling = 1 if metric.unit == "share" else math.inf
-        best_value = min(value + margin, ceiling)
-        return best_value > high
-    if metric.better == "lower":
-        best_value = max(value - margin, 0)
-        return best_value < low
-    return False
+def _machine_may_explain(result: ThresholdResult) -> bool:
+    """Return whether the result of a disturbed run could be different on an idle machine."""
+    if result.value is None or depends_on_time(result.metric):
+        return True
+    # The metric counts damage, such as lost writes. Delays cause none, so a value above `max` is a real failure.
+    # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
+    return result.min is not None and result.value < result.min
 
 
 def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:

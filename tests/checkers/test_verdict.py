@@ -11,7 +11,6 @@ import pytest
 from chaosctl import checkers
 from chaosctl.experiment.model import ExpectTable, Threshold
 from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
-from chaosctl.metrics import load
 from chaosctl.verdict.decide import judge
 from chaosctl.verdict.result import Verdict
 from tests.checkers.recording_builder import END_MS, MS, RecordingBuilder
@@ -225,7 +224,7 @@ def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdi
 
     blames_the_machine = verdict == "unknown"
     assert (WHY_BUSY in result.why) == blames_the_machine
-    assert (result.disturbance == WHY_BUSY) == blames_the_machine
+    assert result.disturbance == WHY_BUSY
 
 
 @pytest.mark.parametrize(
@@ -253,84 +252,50 @@ WHY_LATE = (
 )
 
 
-@pytest.mark.parametrize(("metric", "valid"), [("latency-p95", "unknown"), ("availability", "fail")])
-def test_late_messages_affect_only_the_latency_of_programs(metric, valid):
-    expect = ExpectTable(thresholds=[Threshold(metric=metric, max=0.4)])
-    measured = {metric: MeasuredMetric(unit=load(metric).unit, values=_metric(0.5).values)}
-    run = _served_run(ONE_LEADER, pattern="").events(LATE)
-    result = _judge(run, expect, metrics=measured)
-    assert result.thresholds[0].valid == valid
-
-
-@pytest.mark.parametrize(
-    ("metric", "bounds", "is_barely_met"),
-    [
-        ("availability", {"max": 0.6}, True),
-        ("availability", {"max": 0.9}, False),
-        ("abort-rate", {"min": 0.4}, True),
-        ("abort-rate", {"min": 0.2, "max": 0.6}, False),
-        ("takeover-time", {"min": 0.499}, True),
-        ("takeover-time", {"min": 0.4}, False),
-    ],
-)
-def test_late_messages_make_a_barely_met_degradation_unknown(metric, bounds, is_barely_met):
-    expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
-    measured = {metric: MeasuredMetric(unit=load(metric).unit, values=_metric(0.5).values)}
-    run = _served_run(ONE_LEADER, pattern="raft").events(LATE)
-    result = _judge(run, expect, metrics=measured)
-    assert result.thresholds[0].valid == ("unknown" if is_barely_met else "pass")
-
-
 def test_late_messages_hide_no_failed_check():
     run = _served_run(NO_LEADER, leader_event="became_leader").events(LATE)
     assert _judge(run, checks=["leader-in-the-end"]).verdict == "fail"
 
 
+ONE_STALL = "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=50e6 timeout_key=wait delays=[[1e9,60e6]]"
+RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=200e6"
+
+
+@pytest.mark.parametrize("pattern", ["raft", ""], ids=["pattern", "program"])
+@pytest.mark.parametrize("event", [ONE_STALL, LATE, RATE_NOT_KEPT], ids=["stall", "late", "rate"])
 @pytest.mark.parametrize(
-    ("pattern", "event", "why"), [("raft", BUSY, WHY_BUSY), ("", BUSY, WHY_BUSY), ("raft", LATE, WHY_LATE)]
-)
-@pytest.mark.parametrize(
-    ("metric", "bounds", "valid"),
+    ("metric", "bounds", "on_idle_machine", "on_busy_machine"),
     [
-        ("availability", {"min": 0.4}, "pass"),
-        ("availability", {"min": 0.6}, "unknown"),
-        ("takeover-time", {"max": 0.6}, "pass"),
-        ("takeover-time", {"max": 0.495}, "unknown"),
-        ("availability", {"min": 0.4, "phase": "faults"}, "unknown"),  # There is no sample.
-        ("lost-writes", {"max": 0.4}, "fail"),
-        ("lost-writes", {"min": 0.4}, "pass"),
-        ("lost-writes", {"min": 0.6}, "unknown"),  # Delays may have hidden the bug.
+        ("availability", {"min": 0.1}, "pass", "unknown"),
+        ("availability", {"min": 0.99}, "fail", "unknown"),
+        ("takeover-time", {"max": 0.01}, "fail", "unknown"),
+        ("lost-writes", {"max": 0.4}, "fail", "fail"),
+        ("lost-writes", {"min": 0.4}, "pass", "pass"),
+        ("lost-writes", {"min": 0.6}, "fail", "unknown"),  # Delays may have hidden the bug.
     ],
 )
-def test_a_busy_machine_affects_only_timing_thresholds(metric, bounds, valid, pattern, event, why):
+def test_a_disturbed_run_says_so_and_decides_no_threshold_on_times_or_rates(
+    *, metric, bounds, on_idle_machine, on_busy_machine, pattern, event
+):
     expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
     measured = {metric: _metric(0.5)}
-    run = _served_run(ONE_LEADER, pattern=pattern).events(event)
-    result = _judge(run, expect, metrics=measured)
-    assert result.thresholds[0].valid == valid
-    assert (result.thresholds[0].why == why) == (valid == "unknown")
-    assert result.disturbance == (why if valid == "unknown" else "")
+
+    idle = _judge(_served_run(ONE_LEADER, pattern=pattern), expect, metrics=measured)
+    busy = _judge(_served_run(ONE_LEADER, pattern=pattern).events(event), expect, metrics=measured)
+
+    assert (idle.verdict, idle.disturbance) == (on_idle_machine, "")
+    assert busy.verdict == on_busy_machine
+    assert busy.disturbance
+    assert (busy.thresholds[0].why == busy.disturbance) == (on_busy_machine == "unknown")
 
 
-@pytest.mark.parametrize(
-    ("metric", "value", "bounds", "valid"),
-    [
-        ("availability", 0.58, {"min": 0.85}, "fail"),
-        ("availability", 0.84, {"min": 0.85}, "unknown"),
-        ("availability", 0.58, {"max": 0.85}, "pass"),
-        ("availability", 0.84, {"max": 0.85}, "unknown"),
-        ("latency-p99", 900, {"max": 100}, "fail"),
-        ("latency-p99", 200, {"max": 100}, "unknown"),
-        ("takeover-time", 3, {"max": 1}, "fail"),
-        ("throughput", 50, {"min": 90}, "fail"),
-    ],
-)
-def test_one_delay_affects_only_near_misses(metric, value, bounds, valid):
-    busy = "!runner machine_busy process=n2 delay_ns=180e6 timeout_ns=50e6 slowdown_needed=0 delays=[[1e9,180e6]]"
-    expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
-    run = _served_run(ONE_LEADER).events(busy)
-    result = _judge(run, expect, metrics={metric: _metric(value)})
-    assert (result.verdict, bool(result.disturbance)) == (valid, valid == "unknown")
+@pytest.mark.parametrize(("count", "length_ms", "verdict"), [(1, 60, "fail"), (1, 150, "unknown"), (9, 60, "unknown")])
+def test_a_timeout_that_is_only_assumed_tolerates_a_few_brief_stalls(count, length_ms, verdict):
+    delays = msgspec.json.encode([(number * 500 * MS, length_ms * MS) for number in range(count)]).decode()
+    busy = f"!runner machine_busy process=n2 delay_ns={length_ms * MS} timeout_ns={50 * MS} delays={delays}"
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.9)])
+    result = _judge(_served_run(ONE_LEADER).events(busy), expect, metrics={"availability": _metric(0.5)})
+    assert (result.verdict, bool(result.disturbance)) == (verdict, verdict == "unknown")
 
 
 @pytest.mark.parametrize(
@@ -354,19 +319,3 @@ def test_cause_ignores_the_details_of_a_run():
 
 def test_the_cause_of_a_failure_is_its_check():
     assert _judge(_served_run(TWO_LEADERS)).cause == SAFETY
-
-
-@pytest.mark.parametrize(("message_delay_ms", "valid"), [(100, "unknown"), (1, "fail")])
-def test_a_program_is_not_blamed_if_late_messages_keep_all_clients_busy(message_delay_ms, valid):
-    """The only client needs 200 ms for each operation, and two are due in that time."""
-    round_trip_ms = 200
-    run = RecordingBuilder(ONE_LEADER).events(
-        f"!runner messages_late mean_ns={message_delay_ms * MS} slowdown_needed=0"
-    )
-    for start_ms in range(0, END_MS, round_trip_ms):
-        run.call("echo", start_ms, start_ms + round_trip_ms)
-        run.call("echo", start_ms, start_ms + round_trip_ms, "fail:not-sent")
-
-    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.9)])
-    measured = {"availability": MeasuredMetric(unit="share", values=_metric(0.5).values)}
-    assert _judge(run, expect, metrics=measured).thresholds[0].valid == valid

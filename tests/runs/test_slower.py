@@ -6,12 +6,18 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+import trio
 
 from chaosctl.cli import plans
 from chaosctl.errors import ExitCode
 from chaosctl.runner import slow_motion
-from chaosctl.runner.plan import MAX_SCRIPT_STALL_S, Plan, TimeLimit
+from chaosctl.runner.lateness import Lateness
+from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
+from chaosctl.runner.run import run_on_processes
 from chaosctl.runtimes import cpu_probe
+from chaosctl.runtimes.delays import MachineDelay
+from chaosctl.units import NS_PER_MS
+from tests.checkers.recording_builder import RecordingBuilder
 from tests.conftest import plan_of
 
 EXPERIMENT = """
@@ -48,6 +54,18 @@ def stall_needing(slowdown, limit_s):
     return (slowdown - 0.5) * limit_s / cpu_probe.SAFETY_FACTOR
 
 
+def fake_run(verdict="pass", needs=0, *, is_suspected=False, interrupted=False):
+    """Return the result of a run. If the machine has disturbed it, it `needs` a slowdown."""
+    late = f"!runner messages_late mean_ns=9e6 slowdown_needed={needs}" if needs else ""
+    return SimpleNamespace(
+        recording=RecordingBuilder(late).recording(),
+        verdict=SimpleNamespace(verdict=verdict, has_suspected_check=is_suspected),
+        exit_code=ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.PASSED,
+        interrupted=interrupted,
+    )
+
+
+@pytest.mark.processes
 def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     slowdown = 4
     duration_ns, grace_ns = 300e6, 100e6  # As in EXPERIMENT.
@@ -80,15 +98,15 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     ],
 )
 def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, mean_s, overrides, slowdown):
-    result = SimpleNamespace(exit_code=ExitCode.PASSED)
-    run_on_processes = Mock(return_value=result)
-    monkeypatch.setattr(slow_motion, "run_on_processes", run_on_processes)
+    result = fake_run()
+    spy = Mock(return_value=result)
+    monkeypatch.setattr(slow_motion, "run_on_processes", spy)
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: cpu_probe.StallSummary(longest_s, mean_s))
 
     assert plans.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is result
 
-    run_on_processes.assert_called_once()
-    assert run_on_processes.call_args.args[-1] == slowdown
+    spy.assert_called_once()
+    assert spy.call_args.args[-1] == slowdown
     notice = f"This machine is busy: running {slowdown} times slower.\n" if slowdown > 1 else ""
     assert capsys.readouterr().err == notice
 
@@ -109,30 +127,52 @@ def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, cpu_share, slowdo
     assert cpu_probe.choose_slowdown(timeout_s=HEARTBEAT_S, latency_s=LATENCY_S, node_count=nodes) == slowdown
 
 
-def test_an_unknown_run_on_a_busy_machine_is_repeated_more_slowly(monkeypatch, capsys, tmp_path):
-    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
-    monkeypatch.setattr(Plan, "shortest_timeout", TimeLimit(1e-6, "timeout"))  # Any machine is too busy for this.
-    unreachable_threshold = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]
-    finished = plans.run_one(plan_of(EXPERIMENT, overrides=unreachable_threshold), tmp_path, simulate=False)
-    assert "repeating it 20 times slower" in capsys.readouterr().err
-    assert finished.verdict.why.endswith("Stop other programs and repeat.")
-    assert len(list(tmp_path.glob("*/2*/run.json"))) == 2
-
-
 @pytest.mark.parametrize(
-    ("has_suspected_check", "second_verdict", "index_of_kept_run"),
-    [(True, "pass", 0), (True, "fail", 1), (False, "pass", 1)],
+    ("runs", "slowdowns", "kept"),
+    [
+        pytest.param([fake_run()], [1], 0, id="undisturbed"),
+        pytest.param([fake_run(needs=3), fake_run()], [1, 3], 1, id="a pass"),
+        pytest.param([fake_run("unknown", 3), fake_run(needs=4), fake_run()], [1, 3, 6], 2, id="until undisturbed"),
+        pytest.param([fake_run(needs=50), fake_run(needs=50)], [1, 20], 1, id="no slower than the limit"),
+        pytest.param([fake_run("fail", 3)], [1], 0, id="a failure stands"),
+        pytest.param([fake_run("unknown", 3, interrupted=True)], [1], 0, id="ctrl-c"),
+        pytest.param([fake_run("unknown", 3, is_suspected=True), fake_run()], [1, 3], 0, id="a suspicion stays"),
+        pytest.param([fake_run("unknown", 3, is_suspected=True), fake_run("fail")], [1, 3], 1, id="or is confirmed"),
+    ],
 )
-def test_a_slower_repetition_confirms_a_suspected_check_but_does_not_clear_it(
-    monkeypatch, tmp_path, has_suspected_check, second_verdict, index_of_kept_run
-):
-    first = SimpleNamespace(has_suspected_check=has_suspected_check)
-    runs = [
-        SimpleNamespace(exit_code=ExitCode.UNKNOWN, recording=None, verdict=first),
-        SimpleNamespace(verdict=SimpleNamespace(verdict=second_verdict)),
-    ]
-    remaining_runs = iter(runs)
+def test_a_disturbed_run_is_repeated_more_slowly(monkeypatch, tmp_path, runs, slowdowns, kept):
+    spy = Mock(side_effect=runs)
+    monkeypatch.setattr(slow_motion, "run_on_processes", spy)
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
-    monkeypatch.setattr(slow_motion, "slowdown_needed", lambda _: 5)
-    monkeypatch.setattr(slow_motion, "run_on_processes", lambda *_: next(remaining_runs))
-    assert slow_motion.run_slow_enough(plan_of(EXPERIMENT), tmp_path) is runs[index_of_kept_run]
+
+    assert slow_motion.run_slow_enough(plan_of(EXPERIMENT), tmp_path) is runs[kept]
+
+    calls = spy.call_args_list
+    assert [call.args[-1] for call in calls] == slowdowns
+    assert len({id(call.args[0].workload) for call in calls}) == len(calls), "a workload has state"
+
+
+@pytest.mark.processes
+def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
+    async def stall(conductor):
+        while not conductor.journal.has_begun:  # noqa: ASYNC110 - the conductor has no event for tests.
+            await trio.sleep(0.001)
+        time.sleep(10 * HEARTBEAT_S)  # noqa: ASYNC251 - the runner gets no turn, as on a busy machine.
+
+    finished = run_on_processes(plan_of(EXPERIMENT), tmp_path, stall)
+
+    assert finished.verdict.verdict != "fail"
+    assert finished.verdict.disturbance
+    assert slow_motion.slowdown_to_repeat(finished, 1) >= 10
+
+
+def test_a_single_long_sync_is_a_stall_of_its_node():
+    runtime = Mock(slowdown=1, now_ns=lambda: 900 * NS_PER_MS, take_delay=lambda: MachineDelay("runner", NS_PER_MS))
+    journal = Mock(zero_ns=0)
+    lateness = Lateness(plan_of(EXPERIMENT), runtime, journal)
+
+    lateness.saw_sync("n2", late_ns=300 * NS_PER_MS)
+    lateness.record_delays(message_count=10_000)
+
+    [stall] = [call.kwargs for call in journal.event.call_args_list]
+    assert (stall["process"], stall["delays"]) == ("n2", ((600 * NS_PER_MS, 300 * NS_PER_MS),))

@@ -10,6 +10,7 @@ import math
 import os
 import signal
 import sys
+import time
 import uuid
 from collections import defaultdict
 from pathlib import Path
@@ -424,6 +425,20 @@ def test_timers_fire_in_order_and_never_early(run):
         assert runtime.now_ns() >= end_ns
         await cluster.wait_until(lambda: len(fired) == 4)
         assert fired == ["a", "b", "c", "d"]
+
+    run(scenario)
+
+
+def test_after_a_stall_a_timer_still_fires_before_a_later_sleep_ends(run):
+    async def scenario(cluster):
+        runtime = cluster.runtime
+        fired = []
+        for number in range(10):  # trio wakes tasks in a random order.
+            start_ns = runtime.now_ns()
+            runtime.call_at(start_ns + NS_PER_MS, lambda: time.sleep(0.005))
+            runtime.call_at(start_ns + 3 * NS_PER_MS, lambda number=number: fired.append(number))
+            await runtime.sleep_until(start_ns + 4 * NS_PER_MS)
+            assert number in fired
 
     run(scenario)
 

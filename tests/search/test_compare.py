@@ -23,6 +23,7 @@ from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.variants import list_variants
 from chaosctl.units import NS_PER_S
+from tests.checkers.recording_builder import RecordingBuilder
 from tests.conftest import SHORT_PAXOS, plan_of
 
 
@@ -313,7 +314,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
 
 @pytest.mark.parametrize(
     ("verdicts", "slowdowns"),
-    [(["pass", "pass"], [4, 4]), (["pass", "unknown", "pass", "unknown"], [4, 4, 5, 5]), (["fail", "unknown"], [4, 4])],
+    [(["pass", "pass"], [4, 4]), (["pass", "busy", "pass", "busy"], [4, 4, 8, 8]), (["fail", "busy"], [4, 4])],
     ids=["the largest", "a busy machine repeats all, once", "a failure is kept"],
 )
 def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tmp_path):
@@ -324,13 +325,14 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
     def run(_plan, _results, slowdown):
         verdict_name = verdicts[len(slowdowns_used)]
         slowdowns_used.append(slowdown)
-        exit_code = ExitCode.UNKNOWN if verdict_name == "unknown" else ExitCode.PASSED
-        verdict = msgspec.structs.replace(finished.verdict, verdict=verdict_name, exit_code=exit_code)
+        if verdict_name == "busy":
+            late = RecordingBuilder(f"!runner messages_late mean_ns=9e6 slowdown_needed={slowdown + 1}")
+            return msgspec.structs.replace(finished, recording=late.recording())
+        verdict = msgspec.structs.replace(finished.verdict, verdict=verdict_name)
         return msgspec.structs.replace(finished, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.compare_on_processes.run_on_processes", run)
     monkeypatch.setattr("chaosctl.search.compare_on_processes.choose_slowdown", lambda *_: next(slowdowns_alone))
-    monkeypatch.setattr("chaosctl.search.compare_on_processes.slowdown_needed", lambda _: slowdowns_used[-1] + 1)
     comparison = Comparison([Column(label(name), (), short_experiment()) for name in "ab"], range(1), "processes")
 
     fill_columns(comparison, prepare_process_runs(comparison, tmp_path), lambda _: None)

@@ -252,7 +252,7 @@ class ServerExited(ServerEvent):
 
 
 class MachineBusy(RunnerEvent):
-    """A process waited for a processor for longer than a timeout of the experiment."""
+    """A process waited for a processor or the disk for longer than a timeout of the experiment."""
 
     process: str
     delay_ns: float
