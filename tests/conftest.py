@@ -5,7 +5,7 @@ import os
 import signal
 from collections.abc import Callable, Iterable
 from contextlib import chdir
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -14,14 +14,15 @@ from hypothesis import HealthCheck, settings
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.cli.plans import run_one
-from chaosctl.errors import ExitCode
 from chaosctl.experiment.load import load
+from chaosctl.history.findings import VerdictDocument
+from chaosctl.history.recording import Recording
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.user_code import UserCode
-from chaosctl.verdict.machine import describe_disturbance
+from chaosctl.verdict.decide import judge_check
 
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
 # Tests that interrupt a run would then hang.
@@ -95,6 +96,28 @@ def every_third(rows: Iterable[Any]) -> list[Any]:
     ]
 
 
+def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bool:
+    """Return whether a run ended as its file expects, in everything that needs no fast machine.
+
+    A disturbed run decides no threshold on times, and may only suspect that something is overdue. But the checks in
+    `violates` must still find the bug of a broken system, and a correct one must pass some check and fail none.
+    """
+    if verdict.as_expected or not verdict.disturbance:
+        return verdict.as_expected
+    if any(threshold.valid == "fail" for threshold in verdict.thresholds):
+        return False
+    if verdict.expected == "fail":
+        found = {name for name, check in verdict.checks.items() if check.valid == "fail" or check.is_suspected}
+        return bool(found) and found.issuperset(violates)
+    return verdict.verdict == "unknown" and any(check.valid == "pass" for check in verdict.checks.values())
+
+
+def fails_given_time(check: str, recording: Recording) -> bool:
+    """Return whether a check fails if the machine's delays are no excuse: for a planted bug that no wait would heal."""
+    events = [row for row in recording.events if row.event != "machine_busy"]
+    return judge_check(check, replace(recording, events=events)).valid == "fail"
+
+
 @dataclass(frozen=True)
 class Run:
     """Shortcuts for assertions about a finished run."""
@@ -107,14 +130,7 @@ class Run:
 
     @property
     def as_expected(self) -> bool:
-        """Whether the run ended as its file expects. Skips the test if the machine was too busy to tell."""
-        self.skip_if_machine_was_busy()
-        return self.finished.verdict.as_expected
-
-    def skip_if_machine_was_busy(self) -> None:
-        """Skip the test if the delays of this machine left the run without a verdict."""
-        if self.finished.exit_code == ExitCode.UNKNOWN and (why := describe_disturbance(self.finished.recording)):
-            pytest.skip(why)
+        return is_as_expected(self.finished.verdict, self.finished.plan.experiment.expect.violates)
 
     @property
     def violated(self) -> set[str]:

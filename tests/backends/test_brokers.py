@@ -59,13 +59,15 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
         'system.options.broker="redis"',
         'system.options.broker_sync="everysec"',
         'expect.checks=["acknowledged-messages"]',
+        "workload.rate=20",  # Few orders and much time, so that a slow machine gets to the last redelivery too.
+        "system.options.customers=2",
+        "workload.options.customers=2",
+        "grace=10s",
     ]
 
     run = on_processes("message-transaction/order-unpaid", overrides=overrides)
 
     assert run.as_expected, run.why
-    if not run.events("dead_lettered") and (why := run.finished.verdict.disturbance):
-        pytest.skip(why)  # The run may have ended before the last redelivery.
     assert run.events("dead_lettered")
     assert run.finished.verdict.checks["acknowledged-messages"].valid == "unknown"
 

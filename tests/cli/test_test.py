@@ -16,7 +16,9 @@ from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import WORKLOADS
+from chaosctl.history.stored_run import read_run
 from chaosctl.runner.plan import make_plan
+from tests.conftest import fails_given_time
 
 REPLY_BY_WORKLOAD = {
     "lin-kv": {"value": 1},
@@ -179,9 +181,10 @@ def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
     node = str(EXAMPLES / "broadcast" / "once.py")
     settings = ["--settle", "500ms", "--bin", node, "--results", str(tmp_path)]
     result = CliRunner().invoke(app, ["test", *words.split(), *settings])
-    assert result.exit_code == 1
-    recorded_text = (tmp_path / "test-broadcast" / "latest" / "experiment.toml").read_text()
-    assert load(recorded_text, catalogue()).system.command == [node]
+    run = read_run((tmp_path / "test-broadcast" / "latest").resolve())
+    assert result.exit_code == run.verdict.exit_code != 0
+    assert any(fails_given_time(check, run.recording) for check in run.verdict.checks)
+    assert load((run.folder / "experiment.toml").read_text(), catalogue()).system.command == [node]
 
 
 def test_test_count_stops_at_the_first_failure(tmp_path):

@@ -5,13 +5,14 @@ CI runs each program in one of its two languages, in turn; `make conformance` in
 
 import re
 import shutil
+import tomllib
 from itertools import groupby
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from chaosctl.errors import ExitCode
-from tests.conftest import IS_FULL
+from tests.conftest import IS_FULL, is_as_expected
 from tests.runs.whole_program import Program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -44,15 +45,13 @@ def test_every_example_ends_as_its_file_expects(tmp_path):
     assert len(EXPERIMENT_FILES) == 20
     files = EXPERIMENT_FILES if IS_FULL else pick_one_language_per_program()
     files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
-    runs = Program(tmp_path).run_all(files)
+    verdicts = Program(tmp_path).run_all(files)
 
-    unexpected_outputs = {}
-    for path, result in runs.items():
-        output = result.stdout + result.stderr
-        is_unknown_on_busy_machine = output.startswith("?") and "The machine was busy" in output
-        if result.returncode != ExitCode.PASSED and not is_unknown_on_busy_machine:
-            unexpected_outputs[path.stem] = output
-    assert unexpected_outputs == {}
+    unexpected = {}
+    for path, verdict in verdicts.items():
+        if not is_as_expected(verdict, tomllib.loads(path.read_text("utf-8"))["expect"].get("violates", ())):
+            unexpected[path.stem] = verdict.why
+    assert unexpected == {}
 
 
 @pytest.mark.conformance
@@ -63,11 +62,9 @@ def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp
     options = CHALLENGES[workload].split()
     if workload == "unique-ids" and is_broken:
         options[-1] += ",kill"  # Its bug shows only after a restart.
-    result = Program(tmp_path).run("test", "-w", workload, "--bin", str(program), *options)
-    if result.returncode == ExitCode.UNKNOWN and "The machine was busy" in result.stdout:
-        pytest.skip("the machine was too busy for a verdict")
-    expected_code = ExitCode.REGRESSED if is_broken else ExitCode.PASSED
-    assert result.returncode == expected_code, result.stdout + result.stderr
+    verdict = Program(tmp_path).verdict_of("test", "-w", workload, "--bin", str(program), *options)
+    expected = "fail" if is_broken else "pass"
+    assert is_as_expected(replace(verdict, expected=expected, as_expected=verdict.verdict == expected)), verdict.why
 
 
 def test_each_challenge_has_a_right_and_a_wrong_program_in_two_languages():

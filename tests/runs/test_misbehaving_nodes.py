@@ -16,7 +16,7 @@ from chaosctl.runner import members
 from chaosctl.runner.journal import MAX_RECORDED_PROBLEMS
 from chaosctl.runtimes.processes import Processes
 from chaosctl.units import NS_PER_MS, NS_PER_S
-from tests.conftest import HANG_TIMEOUT_S
+from tests.conftest import HANG_TIMEOUT_S, fails_given_time
 from tests.runs.misbehaving import BURST_LINES, MALFORMED_LINES
 from tests.runs.whole_program import echo_experiment
 from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
@@ -43,9 +43,7 @@ def answering_nodes(run):
 
 
 def problem_report(run):
-    """Return the problems in the report, except the one that a busy machine causes."""
-    lines = summary.problem_lines(read_run(run.finished.folder))
-    return "\n".join(problem for problem in lines if not problem.startswith("Latency was not measured"))
+    return "\n".join(summary.problem_lines(read_run(run.finished.folder)))
 
 
 def test_a_correct_node_has_no_problems(run_nodes):
@@ -152,19 +150,14 @@ def test_an_unfinished_last_line_is_a_problem(run_nodes):
     assert run.verdict == "fail"  # It has exited.
 
 
-def test_on_exit_restart_keeps_a_node_serving(run_nodes):
-    run = run_nodes("one-shot", "n2", on_exit="restart", duration="600ms")
-    assert run.verdict == "pass"
-    assert problem_counts(run)["n2"]["died"] >= 2
-    incarnations = [event["incarnation"] for event in run.events("ready") if event["node"] == "n2"]
-    assert incarnations[:3] == [0, 1, 2]
-
-
-def test_automatic_restarts_are_throttled(run_nodes):
-    run = run_nodes("one-shot", on_exit="restart", nodes=1, duration="900ms")
+def test_on_exit_restart_keeps_a_node_serving_and_is_throttled(run_nodes):
+    """Each life of the node answers once. The run goes on until it has seen several answers."""
+    run = run_nodes("one-shot", on_exit="restart", nodes=1, duration="600ms", recovery_timeout="60s")
+    assert run.as_expected, run.why
+    assert problem_counts(run)["n1"]["died"] >= 2
+    assert [event["incarnation"] for event in run.events("ready")][:2] == [0, 1]
     starts = [row.time for row in run.finished.recording.events if row.event == "started"]
     gaps = [late - early for early, late in itertools.pairwise(starts)]
-    assert len(gaps) >= 3
     assert min(gaps) > 0.95 * members.MIN_RESTART_INTERVAL_NS
 
 
@@ -246,7 +239,7 @@ def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypat
     run = run_nodes(behaviour, "n2", duration="1800ms", more=CRASH)
     assert problem_counts(run) == {"n2": problems}
     progress = run.finished.verdict.checks["progress"]
-    assert run.verdict == "fail" or (progress.is_suspected and run.events("machine_busy")), progress.why
+    assert fails_given_time("progress", run.finished.recording), progress.why
     assert why in progress.why
 
 
@@ -262,7 +255,7 @@ def test_a_forwarded_message_is_reported_but_passes(run_nodes):
 
 
 def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
-    run = run_nodes("burst", "n2", duration="600ms", grace="1s", recovery_timeout="60s")
+    run = run_nodes("burst", "n2")
     count = problem_counts(run)["n2"]["malformed-line"]
     assert MAX_RECORDED_PROBLEMS < count <= BURST_LINES  # The run may end before it has read them all.
     assert len(problem_events(run, "malformed-line")) == MAX_RECORDED_PROBLEMS

@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from tests.conftest import is_as_expected
 from tests.runs.whole_program import Program
 
 PATTERNS = ("multi-paxos", "raft")
@@ -49,7 +50,5 @@ def test_built_in_patterns_survive_crashes_as_external_commands(tmp_path):
     for file in files:
         file.write_text(make_experiment(pattern=file.stem))
 
-    results = Program(tmp_path).run_all(files)
-
-    for result in results.values():
-        assert result.returncode == 0, result.stdout + result.stderr
+    for verdict in Program(tmp_path).run_all(files).values():
+        assert is_as_expected(verdict), verdict.why

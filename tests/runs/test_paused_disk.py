@@ -82,4 +82,4 @@ def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate):
 def test_the_node_also_restarts_on_processes(on_processes):
     run = on_processes(EXPERIMENT, seed=1)
     assert starts_and_exits_of_n2(run)[-1] == "started"
-    assert run.verdict == "pass"
+    assert run.as_expected, run.why

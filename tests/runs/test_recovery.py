@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.errors import RunError
+from tests.conftest import fails_given_time
 
 pytestmark = pytest.mark.processes
 
@@ -22,7 +23,7 @@ grace = "0s"
 recovery_timeout = "{recovery_timeout}"
 seed = 1
 system = {{ command = {command}, nodes = {nodes} }}
-workload = {{ kind = "key-value", rate = 150, timeout = "1s", options = {{ keys = 3, cas = 0.25 }} }}
+workload = {{ kind = "key-value", rate = 150, timeout = "{timeout}", options = {{ keys = 3, cas = 0.25 }} }}
 faults = [{{ kind = "crash", target = "n1", at = "680ms" }}]
 expect = {{ checks = ["linearizable"] }}
 """
@@ -36,9 +37,10 @@ def conformance_only(*values):
 def run_with(on_processes, tmp_path):
     """Return a function that crashes n1 once, after which it has the given behaviour."""
 
-    def run(behaviour, nodes=3, recovery_timeout="60s"):
+    def run(behaviour, nodes=3, timeout="5s", recovery_timeout="60s"):
         command = json.dumps([sys.executable, "-S", str(NODE_PROGRAM), behaviour, str(tmp_path / "kv")])
-        return on_processes(EXPERIMENT.format(command=command, nodes=nodes, recovery_timeout=recovery_timeout))
+        times = {"timeout": timeout, "recovery_timeout": recovery_timeout}
+        return on_processes(EXPERIMENT.format(command=command, nodes=nodes, **times))
 
     return run
 
@@ -46,7 +48,8 @@ def run_with(on_processes, tmp_path):
 @pytest.mark.parametrize("behaviour", ["leader-serves", conformance_only("leader-writes"), conformance_only("slow")])
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     run = run_with(behaviour)
-    assert run.verdict == "pass", run.why
+    assert run.as_expected, run.why
+    assert {check.valid for check in run.finished.verdict.checks.values()} == {"pass"}, run.why
 
 
 @pytest.mark.parametrize(
@@ -60,11 +63,11 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     ],
 )
 def test_a_partial_recovery_does_not_pass(run_with, behaviour, nodes, unserved):
-    run = run_with(behaviour, nodes, recovery_timeout="1s")
+    run = run_with(behaviour, nodes, timeout="1s", recovery_timeout="2s")
     [event] = run.events("not_recovered")
     failures_of_n1 = [failure for failure in event["unserved"] if failure["node"] == "n1"]
     assert {failure["kind"] for failure in failures_of_n1 if failure["is_required"]} == unserved
-    assert "progress" in run.violated or (run.verdict == "unknown" and run.events("machine_busy")), run.why
+    assert fails_given_time("progress", run.finished.recording), run.why
 
 
 @pytest.mark.conformance

@@ -96,9 +96,7 @@ def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
 
 def test_a_flood_of_output_does_not_grow_the_runners_memory(program):
     quiet_bytes = measure_peak_bytes(program, echo_experiment("correct", duration="500ms"))
-    flooded_bytes = measure_peak_bytes(
-        program, echo_experiment("flood", "n2", duration="500ms", recovery_timeout="60s")
-    )
+    flooded_bytes = measure_peak_bytes(program, echo_experiment("flood", "n2", duration="500ms"))
 
     output_bytes = FLOOD_LINES * len(FLOOD_LINE)
     assert flooded_bytes - quiet_bytes < output_bytes / 10
@@ -111,5 +109,5 @@ def measure_peak_bytes(program, text):
     process.stderr.read()
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
-    assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN)  # A flooding node may answer too late.
+    assert process.returncode == ExitCode.PASSED
     return usage.ru_maxrss * 1024  # Linux counts in KiB.

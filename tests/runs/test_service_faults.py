@@ -11,7 +11,7 @@ import pytest
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
-from chaosctl.verdict.machine import describe_missed_rate
+from chaosctl.history.calls import calls_of
 from tests.runs import asks_service
 
 AS_PATTERN = 'pattern = "asks-service"'
@@ -47,13 +47,17 @@ def _install_pattern(install):
 def test_an_isolated_service_is_unavailable_until_the_partition_heals(request, runtime, system):
     run_experiment = request.getfixturevalue(runtime)
 
-    run = run_experiment(make_experiment('kind = "partition", shape = "isolate", target = "lin-kv"', system))
+    run = run_experiment(
+        make_experiment('kind = "partition", shape = "isolate", target = "lin-kv"', system),
+        overrides=["workload.timeout=2s"],
+    )
 
     assert run.as_expected, run.why
-    if why := describe_missed_rate(run.finished.recording):
-        pytest.skip(why)
-    before, during, after = (run.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
-    assert during < min(before, after) / 2
+    recording = run.finished.recording
+    start_ns, end_ns = (row.time for row in recording.faults if row.phase in ("applied", "healed"))
+    served = [call for call in calls_of(recording) if call.outcome == "ok"]
+    assert not [call for call in served if start_ns < call.invoked.time and call.ended_ns < end_ns]
+    assert served[0].invoked.time < start_ns < end_ns < served[-1].ended_ns
 
 
 SEPARATING_FAULTS = {

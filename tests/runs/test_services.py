@@ -10,7 +10,7 @@ pytestmark = pytest.mark.processes
 PROXY_PROGRAM = Path(__file__).parents[2] / "examples" / "services" / "proxy.py"
 
 
-def make_experiment(service, fault=""):
+def make_experiment(service, fault="", timeout="30s"):
     """Return an experiment whose nodes forward every request to this service."""
     command = json.dumps([sys.executable, "-S", str(PROXY_PROGRAM), service])
     return f"""
@@ -23,9 +23,9 @@ def make_experiment(service, fault=""):
         nodes = 3
         [workload]
         kind = "key-value"
-        rate = 200
+        rate = 100
         clients = 6
-        timeout = "200ms"
+        timeout = "{timeout}"
         options = {{ keys = 1, cas = 0.2 }}
         {fault}
         [expect]
@@ -49,9 +49,11 @@ def test_a_fault_may_be_aimed_between_a_node_and_a_service(on_processes):
         probability = 1.0
         from = "n1"
         to = "lin-kv"
-        at = "300ms"
-        duration = "200ms"
+        at = "0s"
     """
-    run = on_processes(make_experiment("lin-kv", fault))
-    assert run.verdict == "pass"
-    assert "fail" in run.outcomes("read") or "info" in run.outcomes("write")
+    run = on_processes(make_experiment("lin-kv", fault, timeout="2s"))
+    assert run.as_expected, run.why
+    rows = list(run.finished.recording.messages())
+    lost_ids = {row.id for row in rows if row.status == "dropped"}
+    assert {(row.src, row.dest) for row in rows if row.status == "sent" and row.id in lost_ids} == {("n1", "lin-kv")}
+    assert any(row.node == "n1" and row.type in ("fail", "info") for row in run.finished.recording.operations)

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from chaosctl.errors import ExitCode
+from chaosctl.history.findings import VerdictDocument
+from chaosctl.history.stored_run import read_run
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.leftovers import MARK_VARIABLE
 
@@ -19,11 +20,18 @@ NODE_PROGRAM = Path(__file__).with_name("misbehaving.py")
 PARALLEL_RUNS = 4
 """Can exceed the number of cores, because runs mostly wait."""
 
-ALWAYS_ANSWERS = {"correct", "forward", "leave-child", "long-line", "malformed", "nest", "unknown-dest", "wrong"}
-"""Behaviours that answer every request."""
+ALWAYS_SERVES = {
+    *("correct", "forward", "leave-child", "long-line", "malformed", "nest", "wrong"),
+    *("burst", "flood", "unknown-dest"),
+}
+"""Behaviours that serve every request."""
+
+ALWAYS_ANSWERS = ALWAYS_SERVES | {"answer-nothing", "answer-wrong-type"}
+"""Behaviours that answer every request, if only with nonsense."""
 
 LONG_TIMEOUT = "30s"
-SHORT_TIMEOUT = "200ms"
+SHORT_TIMEOUT = "1s"
+"""For runs in which requests get no answer. The others take a millisecond."""
 SHORT_RECOVERY_TIMEOUT = "2s"
 
 
@@ -42,10 +50,9 @@ def echo_experiment(
     command = command or [sys.executable, "-S", str(NODE_PROGRAM), behaviour, *arguments]
     exit_policy = f'on_exit = "{on_exit}"' if on_exit else ""
     # A long timeout costs nothing if every request is answered. `more` may add a fault that prevents this.
-    always_answers = behaviour in ALWAYS_ANSWERS and not more
-    timeout = LONG_TIMEOUT if always_answers else SHORT_TIMEOUT
+    timeout = LONG_TIMEOUT if behaviour in ALWAYS_ANSWERS and not more else SHORT_TIMEOUT
     if recovery_timeout is None:
-        recovery_timeout = LONG_TIMEOUT if always_answers else SHORT_RECOVERY_TIMEOUT
+        recovery_timeout = LONG_TIMEOUT if behaviour in ALWAYS_SERVES else SHORT_RECOVERY_TIMEOUT
     return f"""\
 name = "{behaviour}"
 duration = "{duration}"
@@ -99,15 +106,16 @@ class Program:
             process.kill()
         return subprocess.CompletedProcess(arguments, process.returncode, output, stderr)
 
-    def run_all(self, files: list[Path]) -> dict[Path, subprocess.CompletedProcess[str]]:
-        """Run experiments in parallel. Repeat each unknown one alone, because the others may have disturbed it."""
+    def verdict_of(self, command: str, *arguments: str) -> VerdictDocument:
+        """Run `chaosctl run` or `chaosctl test`, and return the verdict."""
+        result = self.run(command, "--json", *arguments)
+        assert result.stdout, result.stderr
+        return read_run(self.folder / json.loads(result.stdout)["folder"]).verdict
+
+    def run_all(self, files: list[Path]) -> dict[Path, VerdictDocument]:
+        """Run experiments in parallel, and return their verdicts."""
         with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
-            futures = {file: pool.submit(self.run, "run", str(file)) for file in files}
-        results = {file: future.result() for file, future in futures.items()}
-        for file in files:
-            if results[file].returncode == ExitCode.UNKNOWN:
-                results[file] = self.run("run", str(file))
-        return results
+            return dict(zip(files, pool.map(lambda file: self.verdict_of("run", str(file)), files), strict=True))
 
     def newest(self) -> Path:
         """Return the folder of the newest run."""

@@ -9,13 +9,14 @@ import sys
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from chaosctl.adapter.servers import SERVERS
 from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.errors import RunError
 from chaosctl.history.calls import calls_of
 from chaosctl.reports.steps import untested_notes
-from tests.conftest import Run
+from tests.conftest import is_as_expected
 
 pytestmark = pytest.mark.processes
 
@@ -312,9 +313,9 @@ def test_an_example_is_as_expected(run, name, expected):
     if name.startswith("celery"):
         pytest.importorskip("celery")
     result = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"])
-    Run(result).skip_if_machine_was_busy()
     verdict = result.verdict
-    assert verdict.verdict == verdict.checks["effects"].valid == expected, verdict.why
+    assert verdict.checks["effects"].valid == expected, verdict.why
+    assert is_as_expected(replace(verdict, expected=expected, as_expected=verdict.verdict == expected)), verdict.why
 
 
 @pytest.mark.conformance
