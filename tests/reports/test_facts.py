@@ -18,16 +18,18 @@ from chaosctl.history.stored_run import read_run
 from chaosctl.reports import markdown, screen, terminal
 from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page
+from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
 from tests.metrics.run_builder import MS, RunBuilder
 from tests.reports.test_story import PASS, REFUSED, add_workload
 
-BUILT_IN = [
-    name
+SERVERS = {
+    name: re.findall('= "(redis|postgresql|mariadb)"', text_of(name))
     for name, path in EXPERIMENTS.items()
-    if not path.is_relative_to(HERE) and not re.search('= "(redis|postgresql|mariadb)"', text_of(name))
-]
-"""The built-in experiments that need no server."""
+    if not path.is_relative_to(HERE)
+}
+"""The servers that each built-in experiment of a pattern needs."""
+BUILT_IN = [name for name, servers in SERVERS.items() if not servers]
 SAMPLE = ("raft-election/leader-crash", "split-brain/two-three-both-serve", "two-phase-commit/log-after-send")
 NEVER = 2**62
 
@@ -191,6 +193,14 @@ def simulate_into(folder, experiment, overrides=()):
 )
 def test_every_line_follows_from_the_files(name, tmp_path):
     check_every_line(simulate_into(tmp_path, name))
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize("name", [name for name, servers in SERVERS.items() if servers])
+def test_every_line_follows_from_the_files_of_a_run_with_servers(name, on_processes):
+    need(*SERVERS[name])
+    check_every_line(on_processes(name).finished.folder)
 
 
 def test_loss_of_the_network_is_listed(tmp_path):
