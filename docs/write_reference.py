@@ -49,7 +49,7 @@ raft-election` shows all about one name of this page. `chaosctl new --schema` pr
 
 ## Experiment file
 
-A duration is a string with a unit: `"250ms"`, `"5s"`, `"2m"`.
+A duration is a string with a unit: `"250ms"`, `"5s"`, `"2m"`. A share is a number or a percentage: `0.2`, `"20%"`.
 """
 
 

@@ -55,7 +55,7 @@ def try_node(
         str | None, _option("SECONDS", "Length of each fault, and time between faults.")
     ] = None,
     topology: Annotated[str | None, _option("NAME", "For broadcast: line, grid, tree2, tree3, tree4 or total.")] = None,
-    availability: Annotated[str | None, _option("SHARE", "Required availability: 0.95 or total.")] = None,
+    availability: Annotated[str | None, _option("SHARE", "Required availability: 0.95, 95% or total.")] = None,
     consistency_models: Annotated[
         str, _option("NAMES", "For txn workloads. Default: strict-serializable")
     ] = "strict-serializable",

@@ -16,7 +16,7 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.nemesis import default_slot_s, schedule_faults, untimed_faults
 from chaosctl.experiment.service import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_assignments
+from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share, toml_assignments
 
 WORKLOADS = (
     "bank",
@@ -230,7 +230,7 @@ def _parse_availability(text: str) -> float:
     if text == "total":
         return 1.0
     with suppress(ValueError):
-        share = float(text)
+        share = float(str(parse_share(text)))
         if 0 <= share <= 1:
             return share
-    raise BadInput(f'--availability: must be "total" or a share from 0 to 1, not {text}')
+    raise BadInput(f'--availability: must be "total" or a share such as 0.95 or 95%, not {text}')

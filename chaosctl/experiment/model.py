@@ -23,7 +23,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
 from chaosctl.experiment.subject import APPLICATION_TEXT, service_text, system_text
-from chaosctl.experiment.values import Duration, DurationRange, Range, duration_text
+from chaosctl.experiment.values import Duration, DurationRange, OptionalShare, Range, Share, duration_text
 from chaosctl.user_code import UserCode, is_user_file
 
 
@@ -94,10 +94,10 @@ class Pareto(Latency):
     alpha: float = Field(gt=0)
 
 
-class Share(Table):
+class MixturePart(Table):
     """A part of a mixture."""
 
-    weight: float = Field(gt=0)
+    weight: Share = Field(gt=0)
     latency: Latency
 
 
@@ -105,7 +105,7 @@ class Mixture(Latency):
     """One of several distributions, chosen by weight: `of = [{ weight = 0.9, latency = {...} }, ...]`."""
 
     distribution: Literal["mixture"] = "mixture"
-    of: list[Share] = Field(min_length=1)
+    of: list[MixturePart] = Field(min_length=1)
 
 
 DISTRIBUTIONS: dict[str, type[Latency]] = {
@@ -298,7 +298,7 @@ class SystemTable(TableWithOptions):
     nodes: int | list[str] = 3
     """How many nodes, or a list of their names."""
     broken: str | None = None
-    """A broken variant of the pattern. A check must find its bug."""
+    """A broken variant of the pattern. A check must find its bug. `""` is the correct pattern."""
     on_exit: Literal["fail", "restart"] = "fail"
     """If a node exits on its own: the run fails, or with `restart` chaosctl starts the node again."""
     roles: dict[str, list[str]] = {}
@@ -422,10 +422,10 @@ class LinkRule(Table):
     """Message type."""
     latency: Latency | None = None
     """Latency of these messages."""
-    loss: float | None = Field(None, ge=0, le=1)
-    """Share of these messages that is lost, 0 to 1."""
-    duplicate: float | None = Field(None, ge=0, le=1)
-    """Share that arrives twice, 0 to 1."""
+    loss: OptionalShare = Field(None, ge=0, le=1)
+    """Share of these messages that is lost."""
+    duplicate: OptionalShare = Field(None, ge=0, le=1)
+    """Share that arrives twice."""
 
     @property
     def selects_clients(self) -> bool:
@@ -443,10 +443,10 @@ class NetworkTable(Table):
 
     latency: Latency = Constant.model_construct(mean=0.001)
     """Time that a message takes: a duration, or one of the distributions below. Default: 1 ms, but 0 for services."""
-    loss: float = Field(0.0, ge=0, le=1)
-    """Share of messages that is lost, 0 to 1."""
-    duplicate: float = Field(0.0, ge=0, le=1)
-    """Share of messages that arrives twice, 0 to 1."""
+    loss: Share = Field(0.0, ge=0, le=1)
+    """Share of messages that is lost."""
+    duplicate: Share = Field(0.0, ge=0, le=1)
+    """Share of messages that arrives twice."""
     links: list[LinkRule] = []
     """Rules for single links."""
 
@@ -482,7 +482,7 @@ class When(Table):
     """Which occurrence counts. The first is 1. With the point `*`, it counts from the start time of the fault."""
     with_id: bool = False
     """In an application: only messages whose transaction has carried the `{id}` of a new request, counted for each."""
-    probability: float = Field(1.0, gt=0, le=1)
+    probability: Share = Field(1.0, gt=0, le=1)
     """Chance of each match to count, above 0, at most 1."""
 
 
@@ -498,7 +498,7 @@ class ScriptStep(Table):
     f: str
     """Operation, such as `write`."""
     value: Any = None
-    """Value of the operation, in the form that the history shows."""
+    """Value of the operation, such as the key of a read, or `[key, value]` of a write."""
 
 
 MIN_DEFAULT_CLIENTS = 5
@@ -736,7 +736,7 @@ class ExpectTable(Table):
     """Who published this result: a title, then a link. `make findings` repeats it."""
     control: str = ""
     """Built-in experiment with the setting that prevents it, such as `etcd/partition`."""
-    tolerance: float | None = Field(None, ge=0, le=10)
+    tolerance: OptionalShare = Field(None, ge=0, le=10)
     """How much worse than its baseline a metric may be, as a share. Default: 0.05."""
 
     @property

@@ -4,7 +4,7 @@ A pattern is a protocol that chaosctl runs itself, such as Raft, and a workload 
 field says what the file may write: `retransmit: Timeout = 0.05` allows `retransmit = "80ms"`.
 
 The structs use msgspec, so that node processes need not import pydantic. msgspec stops at the first error, so options
-are checked one by one. Durations such as "50ms" are converted to seconds.
+are checked one by one. Durations such as "50ms" are converted to seconds, and "20%" to 0.2.
 """
 
 import datetime as dt
@@ -17,8 +17,15 @@ import msgspec
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.type_hints import dict_value_type, is_duration, list_item_type, union_members, wrong_type_text
-from chaosctl.experiment.values import TomlTable, children, parse_duration
+from chaosctl.experiment.type_hints import (
+    dict_value_type,
+    is_duration,
+    is_share,
+    list_item_type,
+    union_members,
+    wrong_type_text,
+)
+from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share
 
 
 def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> TomlTable:
@@ -70,11 +77,12 @@ def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnos
         if isinstance(value, dict) and (item_type := dict_value_type(member)):
             return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
 
-    if not _fits(annotation, value):
+    converted = parse_share(value) if any(map(is_share, union_members(annotation))) else value
+    if not _fits(annotation, converted):
         diagnostics.add(path, wrong_type_text(annotation, (), value))
-    elif isinstance(value, int | float) and value < 0:
+    elif isinstance(converted, int | float) and converted < 0:
         diagnostics.add(path, f"must not be negative, and is {value}.")
-    return value
+    return converted
 
 
 def _convert_duration(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:

@@ -21,6 +21,7 @@ from chaosctl.experiment.model import (
     Latency,
     LinkRule,
     Match,
+    MixturePart,
     NetworkTable,
     OperationTable,
     QueryTable,
@@ -32,7 +33,7 @@ from chaosctl.experiment.model import (
     When,
     WorkloadTable,
 )
-from chaosctl.experiment.values import Duration
+from chaosctl.experiment.values import ALLOWS_PERCENTAGE, PERCENTAGE_SCHEMA, Duration
 
 Schema = dict[str, Any]
 """A JSON Schema, or a part of one."""
@@ -66,7 +67,7 @@ def schema(catalogue: Catalogue) -> Schema:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
     faults = {name: catalogue.load_fault(name) for name in catalogue.faults}
     models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
-    models += [Latency, *DISTRIBUTIONS.values()]
+    models += [Latency, MixturePart, *DISTRIBUTIONS.values()]
     definitions, name_of = _generate_definitions(models)
 
     # The model declares only the base classes of faults and latencies, so pydantic knows no alternatives. We replace
@@ -83,6 +84,7 @@ def schema(catalogue: Catalogue) -> Schema:
     # Editors offer the valid names, and show the docstring of each key.
     _add_valid_values({model: definitions[name_of[model]]["properties"] for model in TABLES}, catalogue)
     for model, name in name_of.items():
+        _allow_percentages(definitions[name], model)
         _add_descriptions(definitions[name], model)
 
     experiment = definitions.pop(name_of[Experiment])  # The root is the schema itself, and not one of its `$defs`.
@@ -113,6 +115,12 @@ def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Cata
         # Any string is valid. The enum is there so that editors offer the built-in names.
         check = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
         properties[ExpectTable][key] = {"type": "array", "items": check}
+
+
+def _allow_percentages(definition: Schema, model: type[BaseModel]) -> None:
+    for key, field in model.model_fields.items():
+        if ALLOWS_PERCENTAGE in field.metadata:
+            definition["properties"][key] = {"anyOf": [definition["properties"][key], PERCENTAGE_SCHEMA]}
 
 
 def _add_descriptions(definition: Schema, model: type[BaseModel]) -> None:

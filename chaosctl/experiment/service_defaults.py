@@ -24,8 +24,9 @@ from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.scope import find_system
 from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES
+from chaosctl.experiment.type_hints import is_share
 from chaosctl.experiment.validation import MAX_NODES
-from chaosctl.experiment.values import TomlTable, duration_text, parse_duration
+from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share
 
 CAS_SHARE = 0.2
 """The default share of compare-and-set operations."""
@@ -117,6 +118,10 @@ def _add_single_service_defaults(data: TomlTable, system_class: SystemClass | No
     """Add the keys that follow from the service's `endpoints`, or from the class that its `kind` names."""
     system = data["system"]
     service = system["service"]
+    if system_class is not None and isinstance(options := service.get("options"), dict):
+        # The class reads these options as the file has them, so "20%" must be a number by then.
+        shares = {field.name for field in msgspec.structs.fields(system_class.Options) if is_share(field.type)}
+        options.update({name: parse_share(options[name]) for name in shares & options.keys()})
     if isinstance(service.get("replicas"), int):
         system.setdefault("nodes", service["replicas"])
     endpoints = service.get("endpoints")

@@ -1,16 +1,12 @@
 """Converts the bounds of thresholds, such as `max = "50ms"` or `min = "95%"`, to numbers in the metric's unit."""
 
-import re
-
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.values import TomlTable, parse_duration, short_toml_text
+from chaosctl.experiment.values import TomlTable, parse_duration, parse_share, short_toml_text
 
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}
 """The units of time that a metric can have. The bounds of such a metric may be written as durations."""
-
-_PERCENT = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*%\s*")
 
 
 def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
@@ -50,9 +46,7 @@ def _in_unit(bound: object, metric: str, unit: str) -> object:
 
 def _as_share(bound: object, metric: str) -> object:
     """Convert "95%" to 0.95. Raises ValueError for any other text, and for a share outside 0 to 1."""
-    share = bound
-    if isinstance(bound, str) and (percentage := _PERCENT.fullmatch(bound)):
-        share = float(percentage[1]) / 100
+    share = parse_share(bound)
     is_out_of_range = isinstance(share, int | float) and not 0 <= share <= 1
     if isinstance(share, str) or is_out_of_range:
         raise ValueError(f'{metric} is a share. Write a number from 0 to 1 or "95%", not {short_toml_text(bound)}.')

@@ -84,6 +84,13 @@ def is_duration(annotation: Any) -> bool:
     return get_origin(annotation) is Annotated and any(map(_marks_duration, annotation.__metadata__))
 
 
+def is_share(annotation: Any) -> bool:
+    """Return whether an option of this type is a share: a number whose upper bound is 1."""
+    if get_origin(annotation) is not Annotated or get_args(annotation)[0] is not float:
+        return False
+    return any(_find_bound(annotation.__metadata__, name) == 1 for name in ("le", "lt"))
+
+
 def _literal_strings(annotation: Any) -> list[str]:
     """Return the strings that a Literal allows, also within a union."""
     strings = []

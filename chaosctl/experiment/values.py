@@ -1,4 +1,4 @@
-"""The values in an experiment file: durations, random ranges of them, and how to write any value as TOML.
+"""The values in an experiment file: durations, random ranges of them, shares, and how to write any value as TOML.
 
 A file writes every duration with a unit, such as "250ms", and the code holds it as a float in seconds. Where a time may
 be random, the file can write `{ random = ["2s", "5s"] }`, which becomes a `Range`. Both conversions are exact in each
@@ -35,6 +35,8 @@ MAX_SHOWN_CHARS = 60
 """The longest value that an error message repeats in full."""
 
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
+
+_PERCENTAGE = re.compile(r"\s*(-?[0-9]*\.?[0-9]+)\s*%\s*")
 
 _EXPECTED_DURATION = 'must be a duration with a unit, such as "250ms", "5s" or "2m"'
 
@@ -160,6 +162,25 @@ DurationRange = Annotated[
     WithJsonSchema({"anyOf": [_DURATION_SCHEMA, _RANGE_SCHEMA]}),
 ]
 """A field that is either a duration or `{ random = [LOW, HIGH] }`."""
+
+
+# Shares.
+
+
+def parse_share(value: object) -> object:
+    """Return 0.2 for "20%". Any other value is returned as it is, for the caller to check its type and bounds."""
+    match = _PERCENTAGE.fullmatch(value) if isinstance(value, str) else None
+    return float(Decimal(match[1]) / 100) if match else value
+
+
+ALLOWS_PERCENTAGE = BeforeValidator(parse_share)
+
+PERCENTAGE_SCHEMA = {"type": "string", "pattern": f"^{_PERCENTAGE.pattern}$", "examples": ["20%"]}
+
+Share = Annotated[float, ALLOWS_PERCENTAGE]
+"""A field that the file writes as 0.2 or as "20%". Each field has its own bounds."""
+
+OptionalShare = Annotated[float | None, ALLOWS_PERCENTAGE]
 
 
 # Any TOML value.

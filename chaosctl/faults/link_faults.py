@@ -14,7 +14,7 @@ from pydantic import ConfigDict, Field, field_validator, model_validator
 from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import Latency, Match, When
-from chaosctl.experiment.values import Duration, DurationRange, Range
+from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.occurrence import Occurrence
@@ -227,7 +227,7 @@ class Loss(LinkFault):
     """Loses some or all messages."""
 
     kind: Literal["loss"] = "loss"
-    probability: float = Field(1.0, gt=0, le=1)
+    probability: Share = Field(1.0, gt=0, le=1)
     """Share of messages that are lost."""
 
     def impose(self, effect: Effect) -> None:
@@ -238,7 +238,7 @@ class Duplicate(LinkFault):
     """Delivers some or all messages twice."""
 
     kind: Literal["duplicate"] = "duplicate"
-    probability: float = Field(1.0, gt=0, le=1)
+    probability: Share = Field(1.0, gt=0, le=1)
     """Share of messages that arrive twice."""
 
     def impose(self, effect: Effect) -> None:
@@ -249,7 +249,7 @@ class Reorder(LinkFault):
     """Delays some messages by up to `window`, so that later ones overtake them."""
 
     kind: Literal["reorder"] = "reorder"
-    probability: float = Field(0.5, gt=0, le=1)
+    probability: Share = Field(0.5, gt=0, le=1)
     """Share of messages that are delayed."""
     window: Duration = 0.01
     """Longest delay. The shortest is half of it."""
@@ -265,7 +265,7 @@ class Reset(LinkFault):
     can_hit_one_message = True
 
     kind: Literal["reset"] = "reset"
-    probability: float = Field(1.0, gt=0, le=1)
+    probability: Share = Field(1.0, gt=0, le=1)
     """Chance of a reset each time that a connection carries data. Below 1, it can hit the middle of a transaction."""
 
     def impose(self, effect: Effect) -> None:

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator, model_validator
 
-from chaosctl.experiment.values import Duration, DurationRange, Range, duration_text, parse_duration
+from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text, parse_duration
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.nodes import Nodes
@@ -202,7 +202,7 @@ class Clock(NodeFault):
     kind: Literal["clock"] = "clock"
     offset: Offset = 0.0
     """How far the clock is ahead. `"-5s"` is behind."""
-    drift: float = Field(0.0, gt=-1)
+    drift: Share = Field(0.0, gt=-1)
     """How much faster it runs. 0.1 is a tenth faster, and timeouts end earlier too."""
 
     def pattern_only_key(self) -> str:

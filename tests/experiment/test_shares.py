@@ -1,0 +1,53 @@
+"""Wherever a file has a share, "20%" means 0.2."""
+
+import jsonschema
+import pytest
+import tomli
+
+from chaosctl.catalogue import catalogue
+from chaosctl.errors import BadInput
+from chaosctl.experiment.dump import dump
+from chaosctl.experiment.load import load
+from chaosctl.experiment.schema import schema
+
+PATTERN = """
+name = "shares"
+duration = "2s"
+system = { pattern = "multi-paxos", options = { drift = SHARE } }
+workload = { options = { reads = SHARE, cas = SHARE } }
+faults = [
+    { kind = "loss", probability = SHARE, when = { message = "accept_slot", probability = SHARE } },
+    { kind = "duplicate", probability = SHARE },
+    { kind = "reorder", probability = SHARE },
+    { kind = "clock", target = "n1", drift = SHARE },
+]
+expect = { tolerance = SHARE, thresholds = [{ metric = "availability", min = SHARE }] }
+[network]
+loss = SHARE
+duplicate = SHARE
+links = [{ to = "n1", loss = SHARE, duplicate = SHARE }]
+latency = { distribution = "mixture", of = [{ weight = SHARE, latency = "1ms" }] }
+"""
+
+SERVER = """
+name = "shares"
+duration = "20s"
+system = { nodes = 3, service = { kind = "postgresql", options = { local_commits = SHARE } } }
+faults = [{ kind = "reset", at = "1s", duration = "1s", probability = SHARE }]
+"""
+
+
+@pytest.mark.parametrize("text", [PATTERN, SERVER], ids=["pattern", "server"])
+def test_a_percentage_equals_its_number(text):
+    with_number, with_percentage = (text.replace("SHARE", share) for share in ("0.007", '"0.7%"'))
+    assert dump(load(with_percentage, catalogue())) == dump(load(with_number, catalogue()))
+    jsonschema.validate(tomli.loads(with_percentage), schema(catalogue()))
+
+
+@pytest.mark.parametrize(
+    "override",
+    ["network.loss=101%", "faults[0].probability=0%", "workload.options.reads=-1%", "workload.rate=20%"],
+)
+def test_a_percentage_must_be_a_share_within_its_bounds(override):
+    with pytest.raises(BadInput, match="must be a number"):
+        load(PATTERN.replace("SHARE", "0.1"), catalogue(), overrides=[override])
