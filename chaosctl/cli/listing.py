@@ -78,8 +78,8 @@ def list_(
 ) -> None:
     """Show experiments, patterns, systems, faults, workloads, checks and metrics.
 
-    KIND is one of these words. With NAME, chaosctl shows all about one of them. Any other word, such as XA, searches
-    the experiments.
+    KIND is one of these words. With NAME, chaosctl shows all about one of them. Any other word, such as XA or
+    脑裂, searches the experiments.
 
     Example: chaosctl list faults partition
     """
@@ -122,11 +122,18 @@ def _find_entry(kind: str, name: str, entries: list["Entry"]) -> "Entry":
 
 
 def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"]:
-    """Return the experiments whose name or text has these whole words. Raises BadInput if there is none."""
+    """Return the experiments for a term, or whose name or text has these whole words. Raises BadInput if none."""
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
         raise BadInput(unknown_name_text("kind", phrase, kinds))
-    matches = [entry for entry in experiments if _padded_words(phrase) in _padded_words(f"{entry.name} {entry.text}")]
+    named = library.experiments_for_term(phrase)
+    words = _padded_words(phrase)  # Only Latin letters and digits, such as "base" of "BASE理论".
+    searches_text = bool(words.strip()) and (phrase.isascii() or not named)
+    matches = [
+        entry
+        for entry in experiments
+        if entry.name in named or (searches_text and words in _padded_words(f"{entry.name} {entry.text}"))
+    ]
     if not matches:
         closest = nearest_name(phrase, [*kinds, *(topic.term for topic in library.TOPICS)])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
@@ -136,7 +143,7 @@ def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"
 
 def _padded_words(text: str) -> str:
     """Return the words in lower case, each between spaces, so that "CAP" does not match "capacity"."""
-    return " ".join(["", *re.findall(r"\w+", text.casefold()), ""])
+    return " ".join(["", *re.findall(r"\w+", text.casefold(), re.ASCII), ""])
 
 
 def _overview() -> list[str]:

@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.listing import list_
 from chaosctl.errors import ExitCode
+from chaosctl.experiment import library
 
 TERMINAL_WIDTH = 80
 TERMINAL_HEIGHT = 24
@@ -124,3 +125,29 @@ def test_misspelt_kind_gets_a_suggestion(word):
 
 def test_misspelt_name_gets_a_suggestion():
     assert "crash" in str(run_list("faults", "crahs").exception)
+
+
+@pytest.mark.parametrize(
+    ("term", "wanted", "unwanted"),
+    [
+        ("脑裂", "split-brain/two-three-refuses", "paxos/"),
+        ("脑裂问题", "split-brain/two-three-refuses", "paxos/"),
+        ("热备", "leader-workers/hot-manual", "leader-workers/cold-"),
+        ("中心化", "leader-workers/none", "takeover/"),
+        ("去中心化", "takeover/raft", "leader-workers/"),
+        ("消息表", "outbox/no-dedup", "saga/"),
+        ("对账", "outbox/reconciliation", "outbox/lossy"),
+        ("BASE理论", "base/split", "cap/"),
+        ("Soft state", "orders/partition", "cap/"),
+    ],
+)
+def test_search_knows_chinese_terms(term, wanted, unwanted):
+    names = [entry["name"] for entry in json.loads(run_list(term, "--json").stdout)["experiments"]]
+    assert wanted in names
+    assert not any(name.startswith(unwanted) for name in names)
+
+
+def test_every_search_term_names_existing_experiments():
+    names = library.experiment_names()
+    prefixes = {prefix for prefixes in library.SEARCH_TERMS.values() for prefix in prefixes}
+    assert [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in names)] == []
