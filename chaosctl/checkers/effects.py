@@ -24,6 +24,7 @@ from chaosctl.checkers.evidence import at_time, count_text
 from chaosctl.history.effects import FinalReading, RequestAttempt, Trace, attempts_of, final_reading, final_traces
 from chaosctl.history.recording import Recording
 from chaosctl.units import NS_PER_S
+from chaosctl.verdict.advice import too_few_operations
 from chaosctl.verdict.liveness import as_suspected
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
 
@@ -63,7 +64,7 @@ class Effects:
         if any(final.reading.pending.values()):
             pending = _pending_text(final)
             return untested(f"After {_wait_text(final)}, {pending}, and may repeat an effect. {WAIT_LONGER_ADVICE}")
-        return _judge_complete(final, traces)
+        return _judge_complete(recording, final, traces)
 
 
 # Effects that happened too often.
@@ -150,11 +151,11 @@ def _was_never_stored(final: FinalReading, trace: Trace) -> bool:
     return trace.attempt is not None and trace.attempt.key in final.never_stored
 
 
-def _judge_complete(final: FinalReading, traces: list[Trace]) -> CheckResult:
+def _judge_complete(recording: Recording, final: FinalReading, traces: list[Trace]) -> CheckResult:
     """Pass, unless no operation was acknowledged."""
     outcomes = Counter(trace.outcome for trace in traces if trace.is_acknowledged)
     if not outcomes:
-        return untested("No operation with effects was acknowledged. Set a longer duration.")
+        return too_few_operations(recording, "No operation with effects was acknowledged.")
     why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the right effects after {_wait_text(final)}"
     if names := _outcome_names(final):
         breakdown = ", ".join(f"{outcomes[name]} {name}" for name in names)

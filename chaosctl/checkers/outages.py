@@ -8,6 +8,7 @@ records the event `NotRecovered`. Say that writes through n1 still time out then
     many requests timed out before any fault        unknown: lower the rate
     no sign that a healthy system serves writes     unknown
     no write ever got an answer                     unknown, and marked as a possible bug
+    few attempts on a network that loses messages   unknown, and marked as a possible bug
     none of these                                   overdue: it fails if the system had enough time to recover
 """
 
@@ -22,11 +23,14 @@ from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import UnservedOperation
 from chaosctl.units import NS_PER_MS, NS_PER_S
-from chaosctl.verdict.advice import EXTENSION_FACTOR, MAX_ERROR_CHARS, SLOW_SYSTEM_HEADROOM, timeout_advice
+from chaosctl.verdict.advice import EXTENSION_FACTOR, MAX_ERROR_CHARS, SLOW_SYSTEM_HEADROOM, load_key, timeout_advice
 from chaosctl.verdict.liveness import as_suspected
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, untested
 
 MAX_SHOWN_OPERATIONS = 6
+
+MIN_LOSSY_ATTEMPTS = 30
+"""On a network that always loses messages, fewer attempts in a row may all fail by chance."""
 
 MAX_TIMEOUT_SHARE = 0.1
 """If a larger share of operations times out before the first fault, the service is overloaded."""
@@ -48,6 +52,11 @@ def find_outage(recording: Recording) -> CheckResult | None:
     if outage.worst.error == "net-timeout" and _was_never_answered(recording, outage.worst):
         # The clients' timeout may be too short even for a healthy system.
         return as_suspected(untested(symptom, *evidence), recording.info.timeout_advice or timeout_advice(recording))
+    if outage.worst.error == "net-timeout" and recording.info.is_lossy and not recording.info.is_service:
+        # Each lost attempt costs a whole timeout, so a few unlucky ones fill the wait. For a service, TCP repairs loss.
+        advice = f"The network may have lost each attempt. {_longer_wait_advice(outage)}"
+        if outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * recording.info.timeout * NS_PER_S:
+            return as_suspected(untested(symptom, *evidence), advice)
 
     return overdue(
         f"{symptom} {_longer_wait_advice(outage)}",
@@ -116,7 +125,7 @@ def _overload_advice(recording: Recording) -> str | None:
     timeouts = sum(call.error == "net-timeout" for call in calls)
     if timeouts <= MAX_TIMEOUT_SHARE * len(calls):
         return None
-    return f"Before any fault, {timeouts} of {len(calls)} operations timed out. Reduce workload.rate."
+    return f"Before any fault, {timeouts} of {len(calls)} operations timed out. Reduce {load_key(recording)}."
 
 
 def _was_never_answered(recording: Recording, operation: UnservedOperation) -> bool:

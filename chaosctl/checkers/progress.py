@@ -26,7 +26,7 @@ from chaosctl.history.event_types.runner import (
 from chaosctl.history.events import events_of, last_event_ns
 from chaosctl.history.recording import Recording
 from chaosctl.units import NS_PER_S
-from chaosctl.verdict.advice import advice_on_failures
+from chaosctl.verdict.advice import too_few_answers
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 MAX_SHOWN_EXITS = 6
@@ -53,7 +53,7 @@ class Progress:
                 return finding
 
         if not any(call.is_answered for call in calls_of(recording)):
-            return untested(f"No node served any operation. {advice_on_failures(recording)}".strip())
+            return too_few_answers(recording, "No node served any operation.")
         waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
         wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for that." if waited_ns else ""
         return passed(f"The system served at the end.{wait_remark}")

@@ -70,6 +70,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Seconds for which a minority may still serve after a partition starts, for example under a lease."""
     is_closed_loop: bool = False
     """Whether each client sends as fast as it gets answers, without a rate or a script."""
+    is_scripted: bool = False
+    """Whether clients send only the operations of `workload.script`."""
     states: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
     """For each state of a transaction or message, all states that may follow it."""
     initial: Any = None

@@ -54,6 +54,7 @@ def describe_run(plan: Plan, load_end_ns: int, end_ns: int, *, is_simulated: boo
         members=_quorum_members(plan),
         lingers=options.minority_serving_s() if options else 0.0,
         is_closed_loop=workload.rate is None and not workload.script,
+        is_scripted=bool(workload.script),
         states=dict(pattern.states) if pattern else {},
         is_simulated=is_simulated,
         recovery=plan.pattern_recovery_s,

@@ -5,12 +5,18 @@ sentence (`why`) and its counts, and gets an unknown result that ends with the a
 
     Clients sent no read. Set duration = "20s".
 
+Advice follows from what the run shows. A longer run does not help a script, and a longer timeout does not help an
+operation that a node refuses. tests/verdict/test_advice.py follows each kind of advice, and expects a result.
+
 The second half of the module has single sentences and clauses, from which other modules build their own reasons.
 """
 
 import math
+from collections import Counter
+from collections.abc import Sequence
 
-from chaosctl.history.calls import Call, calls_of
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S
+from chaosctl.history.calls import Call, calls_of, workload_calls
 from chaosctl.history.event_types.runner import NeverAsked
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
@@ -24,6 +30,14 @@ EXTENSION_FACTOR = 4
 SLOW_SYSTEM_HEADROOM = 5
 """`timeout_advice` multiplies the timeout of clients by this much, in case the system works but is slow."""
 
+ENOUGH_OPERATIONS = 200
+"""If so many answers gave a check nothing to compare, the workload lacks something, and a longer run will too."""
+
+MOSTLY = 0.9
+"""If this share of the failures coincides with faults, the advice is about the faults."""
+
+REMOVE_CHECK_ADVICE = "Remove this check from expect.checks."
+
 MAX_ERROR_CHARS = 200
 """How much of a node's error message a reason quotes."""
 
@@ -32,26 +46,30 @@ MAX_ERROR_CHARS = 200
 
 
 def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that the operations which the check compares did not occur. Advise a longer run."""
-    advice = _advice_to_extend("duration", recording.info.load_end_ns / NS_PER_S)
-    return _untested_with_advice(recording, why, advice, counts)
+    """Report that the operations which the check compares did not occur. Advise how to get them."""
+    return _untested_with_advice(recording, why, advice_for_more_operations(recording), counts)
 
 
 def too_few_answers(recording: Recording, why: str, **counts: int) -> CheckResult:
-    """Report that answers are missing. Advise a longer timeout."""
-    advice = _advice_to_extend("workload.timeout", recording.info.timeout)
+    """Report that answers are missing. Advise how to get them."""
+    advice = advice_on_failures(recording, calls_of(recording)) or advice_for_more_operations(recording)
     return _untested_with_advice(recording, why, advice, counts)
 
 
 def too_few_final_reads(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the final reads, with which clients read the state at the end of a run, got too few answers.
 
-    The usual advice is a longer timeout. But a workload that the user wrote may not send any final reads.
+    A workload that the user wrote may not send any final reads.
     """
-    if is_user_file(recording.info.workload) and not any(row.final for row in recording.operations):
+    final_reads = [call for call in calls_of(recording) if call.invoked.final]
+    if is_user_file(recording.info.workload) and not final_reads:
         advice = f"In {recording.info.workload}, let `final()` return reads with `final=True`."
         return _untested_with_advice(recording, "The workload sent no final reads.", advice, counts)
-    return too_few_answers(recording, why, **counts)
+    if advice := advice_on_failures(recording, final_reads):
+        return _untested_with_advice(recording, why, advice, counts)
+    if not any(call.outcome == "ok" for call in workload_calls(recording)):  # Then there may be no key to read.
+        return too_few_operations(recording, why, **counts)
+    return not_applicable(recording, why, **counts)
 
 
 def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult:
@@ -60,30 +78,69 @@ def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult
     wait_start_ns = recording.info.end_ns
     first_read_ns = next((row.time for row in recording.operations if row.final), wait_start_ns)
     settle_s = max(1, (first_read_ns - wait_start_ns) / NS_PER_S)  # At least 1 s: a multiple of 0 would be no advice.
-    return _untested_with_advice(recording, why, _advice_to_extend("settle", settle_s), counts)
+    return _untested_with_advice(recording, why, f'Set settle = "{math.ceil(EXTENSION_FACTOR * settle_s)}s".', counts)
 
 
 def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the check does not fit this system or workload."""
-    return _untested_with_advice(recording, why, "Remove this check from expect.checks.", counts)
+    return _untested_with_advice(recording, why, REMOVE_CHECK_ADVICE, counts)
 
 
 # Sentences for the reasons of checks and runs.
 
 
-def advice_on_failures(recording: Recording) -> str:
-    """Return what to change if no operation succeeded: the timeout, or the cause of the first error."""
-    failed = next((call for call in calls_of(recording) if call.error), None)
-    if failed is None:
+def advice_for_more_operations(recording: Recording, f: str | None = None) -> str:
+    """Return what to change so that more operations get an answer. With `f`, that operation must be sent more often."""
+    info = recording.info
+    calls = workload_calls(recording)
+    answer_count = sum(call.is_answered for call in calls)
+    if info.is_scripted:
+        return "Add operations to workload.script."
+    if not calls:
+        return f"Set workload.rate = {math.ceil(ENOUGH_OPERATIONS * NS_PER_S / max(info.end_ns, NS_PER_S))}."
+    if not answer_count and (advice := advice_on_failures(recording, calls)):
+        return advice
+    if answer_count >= ENOUGH_OPERATIONS and f is None:
+        return "A longer run will not help: change workload.options or the faults, or do without this check."
+
+    # Aim for twice the need, because clients choose operations at random.
+    factor = max(EXTENSION_FACTOR, 2 * ENOUGH_OPERATIONS / len(calls))
+    # Faults may last as long as `duration` does. If they stop most operations, only time without them helps.
+    key = "duration" if 2 * answer_count > len(calls) else "grace"
+    return f'Set {key} = "{math.ceil(factor * info.end_ns / NS_PER_S)}s".'
+
+
+def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
+    """Return what to change so that the failed ones among these calls succeed, or "" if none failed."""
+    failures = [call for call in calls if call.outcome != "ok" and not call.is_answered]
+    if not failures:
         return ""
-    if failed.error == "net-timeout":
-        return _advice_to_extend("workload.timeout", recording.info.timeout)
-    return f"Remove the cause of the error {failed.error}."
+    info = recording.info
+    faults_start_ns = min((row.time for row in recording.faults if row.phase == "applied"), default=info.load_end_ns)
+    count_in_faults = sum(call.ended_ns > faults_start_ns and call.invoked.time < info.load_end_ns for call in failures)
+    if recording.faults and count_in_faults > MOSTLY * len(failures):
+        # The faults may explain every failure, so the system needs requests without them.
+        if info.is_scripted:
+            return "Let the faults end before the last step of workload.script."
+        return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.recovery))}s".'
+
+    [(error, _)] = Counter(call.error or "net-timeout" for call in failures).most_common(1)
+    if error == "net-timeout":
+        return timeout_advice(recording)
+    return f"Remove the cause of the error {error}."
 
 
 def timeout_advice(recording: Recording) -> str:
     """Return the advice for operations that timed out, where the system may be merely slow."""
-    return f'If answers take longer, set workload.timeout = "{SLOW_SYSTEM_HEADROOM * recording.info.timeout:g}s".'
+    timeout_s = max(SLOW_SYSTEM_HEADROOM * recording.info.timeout, CLIENT_TIMEOUT_S)
+    return f'If answers take longer, set workload.timeout = "{timeout_s:g}s".'
+
+
+def load_key(recording: Recording) -> str:
+    """Return the key that decides how much the clients send."""
+    if recording.info.is_scripted:
+        return "workload.script"
+    return "workload.clients" if recording.info.is_closed_loop else "workload.rate"
 
 
 def error_text(call: Call) -> str:
@@ -102,10 +159,6 @@ def unmatched_answers_clause(recording: Recording) -> str:
     count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
     first = unmatched[0]
     return f": {count} answers matched no request, first from {first.node}: {first.line}"
-
-
-def _advice_to_extend(key: str, seconds: float) -> str:
-    return f'Set {key} = "{math.ceil(EXTENSION_FACTOR * seconds)}s".'
 
 
 def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:

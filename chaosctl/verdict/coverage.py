@@ -2,7 +2,7 @@
 
 All checks pass easily if nothing happens. So `decide` also asks for each reason to doubt a run, called a *gap*:
 
-    Fault "split" had no effect: it affected no node and no message. Check its target and time.
+    Fault "loss" had no effect: it affected no node and no message. Raise its probability.
     No cas succeeded, of 12 sent (cas through n1: not-supported).
 
 A run with a gap cannot pass, whatever its checks say. It can still fail. A run that did not go as planned has a gap
@@ -14,7 +14,6 @@ user's system whose nodes are servers, so that chaosctl sees their connections b
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from math import ceil
 from typing import NamedTuple, TypeVar
 
 from chaosctl.checkers.evidence import at_time
@@ -36,8 +35,13 @@ from chaosctl.history.events import events_of
 from chaosctl.history.findings import SIMULATION_LIMIT
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import NOT_SENT, FaultRow
-from chaosctl.units import NS_PER_S
-from chaosctl.verdict.advice import error_text, timeout_advice, unmatched_answers_clause
+from chaosctl.verdict.advice import (
+    advice_for_more_operations,
+    advice_on_failures,
+    error_text,
+    load_key,
+    unmatched_answers_clause,
+)
 from chaosctl.verdict.machine import describe_busy_machine
 from chaosctl.verdict.steady_state import why_not_steady
 
@@ -49,6 +53,14 @@ BUSY_MACHINE = "busy-machine"
 
 IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
 
+START_ADVICE = {
+    "but only": "Lower when.nth, or raise duration",
+    "none matched": "Change its `when`",
+    "never reached": "Change its `when`",
+    "it follows": "Let that fault end earlier, or raise duration",
+}
+"""How to start a fault, by words in the reason that the schedule has logged."""
+
 _Event = TypeVar("_Event", bound=RecordedEvent)
 
 
@@ -59,7 +71,7 @@ class _ProblemText(NamedTuple):
 
 NODE_PROBLEMS: dict[type[Problem], _ProblemText] = {
     InboxFull: _ProblemText(
-        "its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."
+        "its inbox overflowed, and messages were dropped that no fault had dropped", "Halve {load_key}."
     ),
     NoInitOk: _ProblemText("it did not answer init", "Answer with init_ok, and flush stdout."),
 }
@@ -117,13 +129,14 @@ def _why_nothing_finished(recording: Recording) -> Iterator[str]:
     """Yield a reason if the clients sent nothing, or got no definite answer."""
     rows = [row for row in recording.operations if not row.final]
     if not rows:
-        rate = ceil(MIN_TRIES * NS_PER_S / max(recording.info.load_end_ns, 1))
-        # If the run was interrupted, the rate is not to blame.
-        hint = f" Set workload.rate = {rate} or more." if recording.complete else ""
-        yield f"Clients sent no operation.{hint}"
+        advice = advice_for_more_operations(recording)
+        if recording.info.is_scripted:  # A step with `at` is always sent.
+            advice = "Change `when` in workload.script."
+        # If the run was interrupted, the workload is not to blame.
+        yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
     elif not any(row.type in ("ok", "fail") for row in rows):
         unmatched = unmatched_answers_clause(recording)
-        advice = IN_REPLY_TO_ADVICE if unmatched else timeout_advice(recording)
+        advice = IN_REPLY_TO_ADVICE if unmatched else advice_on_failures(recording, calls_of(recording))
         yield f"No operation finished{unmatched}. {advice}"
 
 
@@ -149,12 +162,23 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
         had_effect = any(row.touched for row in rows if row.phase == "healed")
         if not has_started:
             why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
-            text = f'Fault "{name}" did not start: {why}. Change its time or target.'
+            advice = next((START_ADVICE[words] for words in START_ADVICE if words in why), "Change its time or target")
+            text = f'Fault "{name}" did not start: {why}. {advice}.'
             yield CoverageGap(f"not-started/{name}", text)
         elif not had_effect and not _is_excused_from_effect(recording, rows):
-            advice = rows[-1].why or "Check its target and time"
+            advice = rows[-1].why or _advice_for_effect(rows)
             text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
+
+
+def _advice_for_effect(rows: list[FaultRow]) -> str:
+    """Advise how to let a fault affect something, in a sentence without a full stop."""
+    details = next(row.details for row in rows if row.phase == "applied")
+    if details.get("probability", 1) < 1:
+        return "Raise its probability"
+    if "match" in details:
+        return "Change its `match`, or start it earlier"
+    return "Let it last longer, or change its target"
 
 
 def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
@@ -198,12 +222,9 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     f = tries[0].invoked.f
     error = tries[0].error
     if len(tries) < MIN_TRIES and error != "not-supported":
-        duration_s = recording.info.load_end_ns / NS_PER_S
-        # Clients choose operations at random, so we aim for twice the minimum number of tries.
-        needed_s = ceil(duration_s * 2 * MIN_TRIES / len(tries))
-        return f'Set duration = "{needed_s}s".'
+        return advice_for_more_operations(recording, f)
     if error == "net-timeout":
-        return timeout_advice(recording)
+        return advice_on_failures(recording, tries)
     return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
 
 
@@ -261,7 +282,8 @@ def _describe_node_problems(recording: Recording) -> Iterator[str]:
             if problem is NoInitOk and is_after_restart:
                 continue  # A restarted node gets more time to answer. If it never does, the check `progress` fails.
             detail = f" ({event.why})" if event.why else ""
-            yield f"{event.node}: {explanation}, first {at_time(event.time)}{detail}. {advice}"
+            remedy = advice.format(load_key=load_key(recording))
+            yield f"{event.node}: {explanation}, first {at_time(event.time)}{detail}. {remedy}"
 
 
 def _first_per_node(events: Sequence[_Event]) -> list[_Event]:

@@ -24,7 +24,7 @@ from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recording import Recording
 from chaosctl.text import plural
 from chaosctl.user_code import is_user_file
-from chaosctl.verdict.advice import not_applicable
+from chaosctl.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
 from chaosctl.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.verdict.machine import describe_busy_machine, describe_disturbance
@@ -107,6 +107,8 @@ def _run_checks(recording: Recording, expect: ExpectTable, check_names: Sequence
         for number, name in enumerate(names, 1):
             with progress.step(f"Checking {name} ({number} of {len(names)})"):
                 checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
+            if name not in expect.checks:  # The pattern or the workload has chosen it, so there is nothing to remove.
+                checks[name] = replace(checks[name], why=checks[name].why.removesuffix(f" {REMOVE_CHECK_ADVICE}"))
     enough_for_all_s = time_needed_s(checks.values())
     return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
 

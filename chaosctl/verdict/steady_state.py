@@ -23,13 +23,16 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import ORDINARY_REFUSALS, FaultRow
 from chaosctl.history.trials import TrialEnded
 from chaosctl.units import NS_PER_MS, NS_PER_S
-from chaosctl.verdict.advice import advice_on_failures, error_text, timeout_advice
+from chaosctl.verdict.advice import advice_on_failures, error_text, load_key
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS
 """The system must be steady for this long before the first fault."""
 
 IMMEDIATE_FAULT_NS = 20 * NS_PER_MS
 """A fault applied by then was there from the start: in real time nothing happens exactly at time 0."""
+
+MAX_STARTUP_NS = 3 * NS_PER_S
+"""Failures this long after the first success are no longer part of the start-up."""
 
 MIN_SUCCESS_SHARE = 0.9
 """Minimum share of the operations in that window that must have succeeded."""
@@ -60,7 +63,7 @@ def why_not_steady(recording: Recording) -> list[str]:
     hit_startup = _may_hit_startup(recording, first_fault) and not has_success
     worked_on_lossy_network = recording.info.is_lossy and _startup_end_ns(recording) < first_fault.time
     if hit_startup or worked_on_lossy_network:
-        return list(_problems_in_whole_run(recording))
+        return list(_problems_in_whole_run(recording, first_fault.time))
     return list(_problems_in_window(recording, window))
 
 
@@ -102,7 +105,9 @@ def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
     success_count = len(calls) - len(failures)
     if success_count < MIN_SUCCESS_SHARE * len(calls):
         last_failure = failures[-1]
-        advice = timeout_advice(recording) if last_failure.error == "net-timeout" else startup_advice
+        # Waiting helps only a system that is still starting. Operations that time out may just need longer.
+        may_be_starting = fault_ns - _startup_end_ns(recording) < MAX_STARTUP_NS and last_failure.error != "net-timeout"
+        advice = startup_advice if may_be_starting else advice_on_failures(recording, failures) or startup_advice
         yield f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)}). {advice}"
 
     needs_leader = recording.info.leader_event is not None
@@ -110,13 +115,13 @@ def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
         yield f"No node led {when}. {startup_advice}"
 
 
-def _problems_in_whole_run(recording: Recording) -> Iterator[str]:
+def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]:
     """Yield a reason if no operation ever succeeded, and if no node ever led."""
     if not any(row.type == "ok" for row in recording.operations):
-        yield f"No operation succeeded in the whole run. {advice_on_failures(recording)}".strip()
+        yield f"No operation succeeded in the whole run. {advice_on_failures(recording, calls_of(recording))}".strip()
     leader_event = recording.info.leader_event
     if leader_event is not None and not was_emitted(recording, leader_event):
-        yield "No node became leader in the whole run. Start the faults later."
+        yield f"No node became leader in the whole run. {_startup_advice(recording, fault_ns)}"
 
 
 def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
@@ -149,7 +154,7 @@ def _startup_advice(recording: Recording, fault_ns: int) -> str:
     """Advise how to let the system become steady before the first fault."""
     if recording.info.is_stepwise:
         # chaosctl may have chosen the faults itself, so the experiment may have no `at` that the user could raise.
-        return "Reduce workload.rate, or let `ready` answer only when the node can serve."
+        return f"Reduce {load_key(recording)}, or let `ready` answer only when the node can serve."
     # Double the time before the fault, wait at least for the first success, and add a second for the window.
     later_s = ceil(max(2 * fault_ns, _startup_end_ns(recording)) / NS_PER_S) + 1
-    return f'Start the faults later, such as at = "{later_s}s".'
+    return f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.'

@@ -176,11 +176,11 @@ def test_a_fault_at_time_zero_needs_a_success_at_any_time():
     assert reasons_for_unknown(_steady_run().fault(0.4, 2000).recording()) == []  # In real time it takes a moment.
     never_served = RecordingBuilder().call("propose", 600, 610, "fail:net-timeout").fault(0, 2000)
     assert reasons_for_unknown(never_served.recording()) == [
-        'No operation succeeded in the whole run. Set workload.timeout = "4s".'
+        'No operation succeeded in the whole run. Set grace = "10s".'
     ]
     leaderless = _steady_run(**LEADER_EVENTS).fault(0, 2000)
     assert reasons_for_unknown(leaderless.recording()) == [
-        "No node became leader in the whole run. Start the faults later."
+        'No node became leader in the whole run. Add 2 s to "duration" and to "at" of each fault.'
     ]
 
 

@@ -1,0 +1,114 @@
+"""Advice works when followed: each test provokes an unknown result, does what its reason says, and gets a result.
+
+`follow` knows only the words of the advice, as a user does. It fails on advice that it cannot read.
+"""
+
+import re
+import shlex
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.experiment.dump import as_written
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.values import toml_text
+from tests.patterns.runs import transfer, with_faults, with_script
+
+MAX_ROUNDS = 2
+"""One piece of advice may uncover the next problem."""
+
+
+def follow(why: str, experiment: Experiment) -> list[str]:
+    """Return the overrides that do what a reason advises."""
+    if settings := re.search(r"\b[Ss]et (.+ = .+)\.", why):
+        return [f"{key}={value}" for key, value in re.findall(r'([\w.]+) = ("[^"]+"|\d+)', settings[1])]
+    if later := re.search(r'Add (\d+) s to "duration" and to "at" of each fault', why):
+        shift_s = int(later[1])
+        starts = [f"faults[{number}].at={fault.at.low + shift_s}s" for number, fault in enumerate(experiment.faults)]
+        return [f"duration={experiment.duration + shift_s}s", *starts]
+    script = as_written(experiment.workload).get("script", [])
+    changes = {
+        "Add operations to workload.script": f"workload.script={toml_text([*script, transfer(1, at='1s')])}",
+        "change workload.options": "workload.options={}",
+        "Change `when` in workload.script": with_script(transfer(1)),
+        "Remove this check from expect.checks": "expect.checks=[]",
+        "do without this check": "expect.checks=[]",
+        "Lower when.nth": "faults[0].when.nth=1",
+        "Raise its probability": "faults[0].probability=50%",
+        "Let it last longer": "faults[0].duration=200ms",
+        "Change its `match`": "faults[0].match.nth=1",
+    }
+    overrides = [override for advice, override in changes.items() if advice in why]
+    assert overrides, f"no advice in: {why}"
+    return overrides
+
+
+def experiment_with(pattern: str, nodes: int = 3) -> str:
+    return (
+        f'name = "advice"\nduration = "1100ms"\nworkload.rate = 40\n[system]\npattern = "{pattern}"\nnodes = {nodes}\n'
+    )
+
+
+STORE = experiment_with("single")
+BANK = experiment_with("two-phase-commit")
+RAFT = experiment_with("raft")
+CRASH = {"kind": "crash", "target": "n1"}
+SHORT_ELECTION_TIMEOUTS = ("system.options.election_timeout_min=20ms", "system.options.election_timeout_max=25ms")
+LOSSY = ("workload.rate=50", "network.loss=30%", 'network.latency={ distribution = "exponential", mean = "2ms" }')
+LOSS = {"kind": "loss", "at": "601ms"}
+
+PROVOCATIONS = {
+    "no operation": (STORE, "workload.rate=0"),
+    "few operations": (BANK, "workload.rate=1", "duration=100ms", "grace=1ms", "workload.options.audits=0.7"),
+    "only reads": (BANK, "workload.rate=200", "workload.options.audits=1"),
+    "node down throughout": (BANK, "grace=1ms", with_faults(CRASH)),
+    "script that aborts": (BANK, with_script(transfer(10**9))),
+    "script that never starts": (
+        BANK,
+        with_script({"when": {"message": "commit"}, "node": "n1", "f": "audit"}),
+    ),
+    "short timeout": (STORE, "workload.timeout=1ms"),
+    "slow disk": (STORE, "workload.timeout=10ms", "workload.rate=5", "disk.sync=80ms", "workload.options.reads=0"),
+    "short timeouts of nodes": (RAFT, "network.latency=30ms", *SHORT_ELECTION_TIMEOUTS),
+    "fault during start-up": (RAFT, "duration=300ms", "workload.rate=100", with_faults(CRASH | {"at": "30ms"})),
+    "short settle": ("eventual/partition", "settle=1ms", "grace=1ms", "duration=1200ms", "expect.thresholds=[]"),
+    "lossy network": (experiment_with("outbox"), "duration=150ms", "grace=300ms", "seed=1", *LOSSY),
+    "check that does not fit": (STORE, 'expect.checks=["soft-state-bounded"]'),
+    "late trigger": (BANK, with_faults(CRASH | {"when": {"message": "commit", "nth": 900}, "restart_after": "50ms"})),
+    "rare loss": (STORE, with_faults(LOSS | {"probability": 1e-9})),
+    "brief loss": (STORE, with_faults(LOSS | {"duration": "1ns"})),
+    "late match": (STORE, with_faults(LOSS | {"match": {"message": "read", "nth": 900}})),
+}
+
+
+@pytest.mark.parametrize("name", PROVOCATIONS)
+def test_following_advice_gives_a_result(simulate, name):
+    experiment, *overrides = PROVOCATIONS[name]
+    run = simulate(experiment, overrides=overrides)
+    assert run.verdict == "unknown"
+
+    for _ in range(MAX_ROUNDS):
+        overrides += follow(run.finished.verdict.why, run.finished.plan.experiment)
+        run = simulate(experiment, overrides=overrides)
+        if run.verdict != "unknown":
+            break
+    assert run.verdict == "pass", (overrides, run.why)
+
+
+def test_a_script_is_never_advised_to_run_longer(simulate):
+    run = simulate("two-phase-commit/log-after-send")
+    assert [check.why for check in run.finished.verdict.checks.values() if "Set duration" in check.why] == []
+
+
+@pytest.mark.parametrize("results", [[], ["--results", "my results"]], ids=["default folder", "other folder"])
+@pytest.mark.parametrize("experiment", ["two-phase-commit/log-after-send", "two-phase-commit/explore"])
+def test_suggested_commands_run(tmp_path, monkeypatch, experiment, results):
+    monkeypatch.chdir(tmp_path)
+    commands = [["run", "--simulate", *results, experiment]]
+    for command in commands:  # The list grows by what each output suggests.
+        result = CliRunner().invoke(app, command)
+        assert result.exit_code == 0, (command, result.output)
+        suggested = map(shlex.split, re.findall(r"(?:[Nn]ext|metrics):? +chaosctl (.+)", result.stdout))
+        commands += [arguments for arguments in suggested if arguments not in commands]
+    assert len(commands) > 1
