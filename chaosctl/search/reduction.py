@@ -79,12 +79,7 @@ class Reduction:
     def reduce_once(self) -> bool:
         """Try each reduction once, and return whether the experiment got smaller."""
         before = self.smallest
-        for path in LISTS_TO_SHORTEN:
-            if isinstance(value_at(self.smallest, path), list):
-                self._remove_chunks(path)
-        for path in KEYS_TO_RESET:
-            self._restore_default(path)
-
+        self.remove_parts()
         faults = [("faults", number) for number in range(len(self.smallest.faults))]
         for fault in faults:
             self._repeat_less(fault)
@@ -95,13 +90,24 @@ class Reduction:
                 self._lower(fault + key, minimum=0.0)
         return self.smallest is not before
 
+    def remove_parts(self) -> None:
+        """Remove entries of lists, and restore defaults."""
+        for path in LISTS_TO_SHORTEN:
+            if isinstance(value_at(self.smallest, path), list):
+                self._remove_chunks(path)
+        for path in KEYS_TO_RESET:
+            self._restore_default(path)
+
+    def shorten(self) -> None:
+        """Lower only the duration."""
+        self._lower(("duration",), MINIMUM_BY_KEY["duration",])
+
     def try_script(self, steps: list[ScriptStep]) -> None:
         """Replace the random workload with a script, a fixed list of operations, if the experiment then still fails.
 
         Later reductions can remove single operations from that list.
         """
-        scripted = self.smallest.workload.model_copy(update={"script": steps, "rate": None})
-        smaller = self.smallest.model_copy(update={"workload": scripted})
+        smaller = with_script(self.smallest, steps)
         if self._fails(smaller):
             self.lowered["workload.rate"] = ValueChange(_value_text(self.smallest.workload.rate), "a script")
             self.smallest = smaller
@@ -115,6 +121,8 @@ class Reduction:
         """Make a fault happen once or less often, and at an earlier occurrence of its trigger."""
         self._try_value((*fault, "every"), None)
         self._try_value((*fault, "count"), None)
+        if value_at(self.smallest, (*fault, "match", "count")):  # It ends with its last message anyway.
+            self._try_value((*fault, "duration"), None)
         for key in FAULT_COUNTS:
             self._lower(fault + key, minimum=1)
 
@@ -177,6 +185,12 @@ class Reduction:
         self.lowered[key] = ValueChange(original, _value_text(value, is_time=is_time))
         self.smallest = smaller
         return True
+
+
+def with_script(experiment: Experiment, steps: list[ScriptStep]) -> Experiment:
+    """Return a copy in which clients send only these operations."""
+    workload = experiment.workload.model_copy(update={"script": steps, "rate": None})
+    return experiment.model_copy(update={"workload": workload})
 
 
 def value_at(table: Any, path: KeyPath) -> Any:

@@ -6,8 +6,9 @@ majority of several runs must fail, and further runs confirm the final result.
 """
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -18,15 +19,23 @@ from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, ScriptStep
 from chaosctl.history.folder import safe_join, safe_name, write_text
-from chaosctl.history.records import Operation
+from chaosctl.history.recording import Recording
 from chaosctl.history.search_documents import ShrinkDocument
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.search.reduction import Reduction, ValueChange
+from chaosctl.search.reduction import Reduction, ValueChange, with_script
+from chaosctl.search.single_messages import has_random_messages, with_constant_latency, with_single_messages
+from chaosctl.units import NS_PER_S, to_ns
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""
+
+MAX_SINGLE_MESSAGES = 30
+"""If a failure needs faults on more messages than this, the random fault is the shorter explanation."""
+
+MAX_SEEDS = 20
+"""Seeds to try, until the failure of one survives the change from random faults to faults on single messages."""
 
 CONFIRMATION_RUNS = 5
 """Runs of a real system for the final experiment."""
@@ -109,11 +118,11 @@ class _BudgetSpentError(Exception):
 
 
 class _RunSummary(NamedTuple):
-    """One run: the failed checks and metrics, the verdict's reason, and the workload as script steps."""
+    """One run: the failed checks and metrics, the verdict's reason, and for a simulation its recording."""
 
     violated: frozenset[str]
     why: str
-    steps: list[ScriptStep]
+    recording: Recording | None = None
 
 
 def _reproduce(experiment: Experiment) -> ShrinkResult:
@@ -150,11 +159,18 @@ class _Shrinker:
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)
         try:
-            while reduction.reduce_once():
+            reduction.remove_parts()
+            if not self._is_real_system and has_random_messages(reduction.smallest):
+                reduction = self._without_chance(result.experiment) or reduction
+            reduction.reduce_once()
+            while True:
                 if not self._is_real_system and not reduction.smallest.workload.script:
                     # Replace the random workload with a script, a fixed list of the operations that it has sent.
                     # The next round can then remove these operations one by one.
-                    reduction.try_script(_simulate(_plan(reduction.smallest)).steps)
+                    plan = _plan(reduction.smallest)
+                    reduction.try_script(_script(plan, _simulate(plan).recording, plan.experiment.duration))
+                if not reduction.reduce_once():
+                    break
         except (_BudgetSpentError, KeyboardInterrupt):
             result.is_cut_short = True
 
@@ -163,6 +179,37 @@ class _Shrinker:
         result.lowered = reduction.lowered
         self._confirm()
         return result
+
+    def _without_chance(self, original: Experiment) -> Reduction | None:
+        """Return a reduction in which a script and faults on single messages replace all that was random.
+
+        They repeat a run only roughly, so its failure may vanish. Then the failure of another seed may survive. We try
+        a constant latency first, because it needs far fewer faults. None means that no attempt has succeeded.
+        """
+        constant = with_constant_latency(original)
+        variants = [original] if constant == original else [constant, original]
+        for variant, offset in product(variants, range(MAX_SEEDS)):
+            seeded = variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
+            if not has_random_messages(seeded) or not self._still_fails(seeded):
+                continue
+            reduction = Reduction(seeded, self._still_fails)
+            reduction.shorten()
+            proposal = next(filter(self._still_fails, _proposals_without_chance(reduction.smallest)), None)
+            if proposal is None:
+                continue
+
+            trial = Reduction(proposal, self._still_fails)
+            trial.remove_parts()
+            if len(trial.smallest.faults) > len(original.faults) + MAX_SINGLE_MESSAGES:
+                return None
+            reduction.smallest = trial.smallest
+            reduction.lowered["random loss, duplicates and delays"] = ValueChange("any message", "single messages")
+            if not original.workload.script:
+                reduction.lowered["workload"] = ValueChange("random", "a script")
+            if offset:
+                reduction.lowered["seed"] = ValueChange(str(original.seed), str(seeded.seed))
+            return reduction
+        return None
 
     def _still_fails(self, proposal: Experiment) -> bool:
         """Return whether a proposal is valid, and fails like the original in a majority of its runs."""
@@ -223,29 +270,45 @@ def _plan(experiment: Experiment) -> Plan:
 
 
 def _simulate(plan: Plan) -> _RunSummary:
-    """Run a plan in memory, and turn the operations that its clients sent into script steps."""
+    """Run a plan in memory."""
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=True)
     except RunError as error:
-        return _RunSummary(violated=frozenset(), why=str(error), steps=[])
-    # Skip the final reads, with which the runner inspects the end state, and what was sent after the faults had ended.
-    invocations = [row for row in recording.operations if row.type == "invoke" and not row.final]
-    end_ns = recording.info.load_end_ns
-    steps = [_script_step(row) for row in invocations if row.time < end_ns]
-    return _RunSummary(frozenset(verdict.violated), verdict.why, steps)
+        return _RunSummary(violated=frozenset(), why=str(error))
+    return _RunSummary(frozenset(verdict.violated), verdict.why, recording)
 
 
 def _run_on_processes(plan: Plan) -> _RunSummary:
-    """Run a plan on processes in a temporary folder. Its operations are not repeatable, so it gives no steps."""
+    """Run a plan on processes in a temporary folder."""
     with TemporaryDirectory() as folder:
         try:
             run = run_slow_enough(plan, Path(folder))
         except RunError as error:
-            return _RunSummary(violated=frozenset(), why=str(error), steps=[])
+            return _RunSummary(violated=frozenset(), why=str(error))
     if run.interrupted:
         raise KeyboardInterrupt
-    return _RunSummary(frozenset(run.verdict.violated), run.verdict.why, steps=[])
+    return _RunSummary(frozenset(run.verdict.violated), run.verdict.why)
 
 
-def _script_step(row: Operation) -> ScriptStep:
-    return ScriptStep.model_validate({"at": f"{row.time}ns", "node": row.node, "f": row.f, "value": row.value})
+def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:
+    """Yield experiments that repeat the run of this one with a script and with faults on single messages."""
+    plan = _plan(experiment)
+    recording = _simulate(plan).recording
+    if recording is None:
+        return
+    # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
+    for duration_s in (experiment.duration, recording.info.end_ns / NS_PER_S):
+        proposal = with_single_messages(experiment.model_copy(update={"duration": duration_s}), recording)
+        yield with_script(proposal, experiment.workload.script or _script(plan, recording, duration_s))
+
+
+def _script(plan: Plan, recording: Recording | None, duration_s: float) -> list[ScriptStep]:
+    """Return the operations that clients sent within this time, without the final reads, as steps of a script."""
+    steps = []
+    for row in recording.operations if recording else ():
+        if row.type == "invoke" and not row.final and 0 <= row.time < to_ns(duration_s):
+            value = plan.workload.script_value(row.f, row.value)
+            steps.append(
+                ScriptStep.model_validate({"at": f"{row.time}ns", "node": row.node, "f": row.f, "value": value})
+            )
+    return steps

@@ -91,6 +91,9 @@ class Account(Workload):
             raise ValueError(f"a {f} takes an amount, from 1")
         return self._new_entry(f, amount=value)
 
+    def script_value(self, f: str, value: Any) -> Any:
+        return None if f in READS else value["amount"]
+
     def request(self, invocation: Invocation) -> Body:
         """Send deposits and withdrawals as `book`, with a signed amount."""
         if invocation.f in READS:

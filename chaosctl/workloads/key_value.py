@@ -133,6 +133,9 @@ class KeyValue(Workload):
         expected_value = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
         raise ValueError(f"a {f} takes {expected_value[f]}")
 
+    def script_value(self, f: str, value: Any) -> Any:
+        return value[0] if f == "read" else value
+
     def request(self, invocation: Invocation) -> Body:
         key, value = invocation.value
         match invocation.f:

@@ -83,6 +83,9 @@ class Lock(Workload):
             raise ValueError(f'{f} takes an owner, such as "c1-1"')
         return Invocation(f, {"owner": value})
 
+    def script_value(self, f: str, value: Any) -> Any:
+        return value["owner"]
+
     def request(self, invocation: Invocation) -> Body:
         return {"type": invocation.f, **invocation.value}
 

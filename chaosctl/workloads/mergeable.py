@@ -70,6 +70,9 @@ class Mergeable(Workload):
         expected_value = "a key" if f == "read" else "[key, element or amount]"
         raise ValueError(f"a {f} takes {expected_value}")
 
+    def script_value(self, f: str, value: Any) -> Any:
+        return value[0] if f == "read" else value
+
     def request(self, invocation: Invocation) -> Body:
         key, value = invocation.value
         if invocation.f == "read":

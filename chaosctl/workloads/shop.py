@@ -88,6 +88,9 @@ class Shop(Workload):
             raise ValueError(f"{f} takes a whole number: {meaning}")
         return self._new_order(value) if f == "order" else Invocation(f, value)
 
+    def script_value(self, f: str, value: Any) -> Any:
+        return value["item"] if f == "order" else value
+
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "order":
             return {"type": "place", **invocation.value}

@@ -69,6 +69,9 @@ class _Transactions(Workload):
             raise ValueError(f'a {f} takes [["r", key], ["{self.write_name}", key, value], ...]')
         return Invocation(f, parts)
 
+    def script_value(self, f: str, value: Any) -> Any:
+        return [part[:2] if part[0] == "r" else part for part in value]
+
     def request(self, invocation: Invocation) -> Body:
         return {"type": "txn", "txn": invocation.value}
 

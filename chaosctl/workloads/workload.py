@@ -153,6 +153,10 @@ class Workload:
             raise ValueError(f"{f} takes no value")
         return Invocation(f)
 
+    def script_value(self, f: str, value: Any) -> Any:
+        """Return what a step of a script must say for a value of the history. The inverse of `scripted`."""
+        return value
+
     def request(self, invocation: Invocation) -> Body:
         """Return the message body of an operation, without msg_id. Must have no side effects."""
         return {"type": invocation.f.replace("-", "_")}

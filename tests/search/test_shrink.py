@@ -5,6 +5,7 @@ The other faults, the slow link, and most nodes and clients are there to be remo
 """
 
 import json
+import math
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,6 +20,7 @@ from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.findings import CheckResult, Verdict, VerdictDocument
 from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, shrink, write_file
+from tests.patterns.runs import with_script
 
 PLANTED = """
 name = "planted"
@@ -156,3 +158,57 @@ def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
 
     assert 1 <= minimal.experiment.duration < 2
     assert minimal.confirmed == CONFIRMATION_RUNS
+
+
+# Random faults of messages.
+
+NO_DEDUP = """
+name = "random"
+duration = "600ms"
+grace = "300ms"
+system = { pattern = "outbox", nodes = 3, broken = "no-dedup" }
+workload = { rate = 50 }
+"""
+"""The receiver applies a transfer again if its message comes twice. One transfer and one message are enough."""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("chance", "kind"),
+    [
+        ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
+        ('network={ loss = "30%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
+        ('network.links=[{ from = "resource-manager", duplicate = "30%" }]', "duplicate"),
+    ],
+)
+def test_random_faults_become_the_message_that_matters(chance: str, kind: str) -> None:
+    minimal = shrink(load(NO_DEDUP, catalogue(), overrides=[chance]), 1, Budget(seconds=math.inf)).experiment
+
+    assert len(minimal.workload.script) == 1
+    assert [(fault.kind, fault.probability, fault.match.count) for fault in minimal.faults] == [(kind, 1, 1)]
+    assert (minimal.network.loss, minimal.network.links) == (0, [])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "experiment",
+    ["single/no-fault", "txn-store/crash", "eventual/set-partition", "split-brain/two-two-refuses", "base/split"],
+)
+def test_every_operation_of_a_history_can_be_scripted(simulate, experiment: str) -> None:
+    short = ["duration=300ms", "grace=10ms", "faults=[]", "expect.thresholds=[]"]
+
+    def sent(run):
+        return [row for row in run.finished.recording.operations if row.type == "invoke" and not row.final][:20]
+
+    def content(row):
+        """Leave out the number that the workload gives to each order and each account entry."""
+        return row.f, (row.value | {"number": 0} if isinstance(row.value, dict) else row.value)
+
+    original = simulate(experiment, overrides=short)
+    steps = []
+    for number, row in enumerate(sent(original)):
+        value = original.finished.plan.workload.script_value(row.f, row.value)
+        steps.append({"at": f"{number}ms", "node": row.node, "f": row.f} | ({} if value is None else {"value": value}))
+    scripted = simulate(experiment, overrides=[*short, with_script(*steps)])
+
+    assert [content(row) for row in sent(scripted)] == [content(row) for row in sent(original)]

@@ -1,0 +1,120 @@
+"""Turns what chance did to the messages of a simulated run into one fault per message, for `shrink`.
+
+Random loss resists shrinking. Without one operation, the dice fall on other messages, and the failure is gone. So we
+write down what the dice did, and make the network itself reliable and constant:
+
+    [[faults]]
+    kind = "loss"
+    at = "512ms"
+    match = { message = "put", from = "n1", to = "n3", nth = 1 }
+
+Such faults do not depend on each other, and `Reduction` can remove all that do not matter. Random duplicates and delays
+get the same treatment. The new experiment only resembles the run, so the caller must test whether it still fails.
+"""
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import product
+from typing import Any, TypeVar
+
+from chaosctl.experiment.latency import typical_s
+from chaosctl.experiment.model import Constant, Experiment, FaultTable, LinkRule, Match, NetworkTable, is_client
+from chaosctl.experiment.values import Range
+from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import MessageRow
+from chaosctl.units import NS_PER_S, to_ns
+
+MAX_FAULTS = 400
+"""A file may have 500 faults. We keep the last ones, because a shortened run ends soon after its failure."""
+
+_Rule = TypeVar("_Rule", NetworkTable, LinkRule)
+
+
+def has_random_messages(experiment: Experiment) -> bool:
+    """Return whether chance decides if or when some messages arrive."""
+    rules = [experiment.network, *experiment.network.links]
+    has_chance = any(0 < (share or 0) < 1 for rule in rules for share in (rule.loss, rule.duplicate))
+    has_jitter = any(not isinstance(rule.latency, Constant | None) for rule in rules)
+    return has_chance or has_jitter or any(map(_is_random, experiment.faults))
+
+
+def with_constant_latency(experiment: Experiment) -> Experiment:
+    """Return the experiment with the typical value of each latency of its network, in whole microseconds."""
+
+    def constant(rule: _Rule) -> _Rule:
+        if rule.latency is None or isinstance(rule.latency, Constant):
+            return rule
+        return rule.model_copy(update={"latency": Constant.model_construct(mean=round(typical_s(rule.latency), 6))})
+
+    network = constant(experiment.network)
+    if network.links:
+        network = network.model_copy(update={"links": [constant(rule) for rule in network.links]})
+    return experiment.model_copy(update={"network": network})
+
+
+def with_single_messages(experiment: Experiment, recording: Recording) -> Experiment:
+    """Return the experiment with a fault for each message that its recorded run has lost, delayed or duplicated."""
+    sent: list[MessageRow] = []
+    lost: set[int] = set()
+    arrivals_ns: dict[int, list[int]] = defaultdict(list)
+    for row in recording.messages():
+        if row.status == "sent" and row.process != row.dest and row.time > 0:  # Nodes start before time 0.
+            sent.append(row)
+        elif row.status == "delivered":
+            arrivals_ns[row.id].append(row.time)
+        elif row.why == "loss":
+            lost.add(row.id)
+
+    # The fastest message sets the latency of the network, and all slower ones get a delay.
+    latency_ns = min((time_ns - row.time for row in sent for time_ns in arrivals_ns[row.id]), default=0)
+    faults: list[FaultTable] = []
+    for row, at_s, match in _selectors(sent):
+        if row.time >= to_ns(experiment.duration):
+            break
+        # If its message does not come, the fault must end. Otherwise many such faults would hit one later message.
+        length_s = round(min(2 * (row.time / NS_PER_S - at_s), experiment.duration - at_s), 9)
+        keys: dict[str, Any] = {"at": Range(at_s, at_s), "duration": Range(length_s, length_s), "match": match}
+        if row.id in lost:
+            faults.append(Loss(**keys))
+        delay_s = (max(arrivals_ns[row.id], default=0) - row.time - latency_ns) / NS_PER_S
+        if delay_s > 0:
+            faults.append(Delay.model_construct(**keys, amount=Range(delay_s, delay_s)))
+        if len(arrivals_ns[row.id]) > 1:
+            faults.append(Duplicate(**keys))
+
+    # The new delays include those of all old faults, whether random or not.
+    kept = [fault for fault in experiment.faults if not (_is_random(fault) or isinstance(fault, Delay))]
+    network = NetworkTable.model_construct(latency=Constant.model_construct(mean=latency_ns / NS_PER_S))
+    return experiment.model_copy(update={"network": network, "faults": [*kept, *faults[-MAX_FAULTS:]]})
+
+
+def _is_random(fault: FaultTable) -> bool:
+    if isinstance(fault, Delay):
+        return fault.latency is not None or (fault.amount is not None and fault.amount.low != fault.amount.high)
+    return isinstance(fault, Reorder) or (isinstance(fault, Loss | Duplicate) and fault.probability < 1)
+
+
+def _selectors(sent: list[MessageRow]) -> Iterator[tuple[MessageRow, float, Match]]:
+    """Yield each message with the start in seconds and the `match` of a fault that hits only this message.
+
+    The fault starts halfway between the message and the previous one of its kind. It then still finds its message if
+    earlier operations are removed, or if the message comes a little sooner. It names no client, because another client
+    may send the operation then.
+    """
+    times_ns: dict[tuple[str, str | None, str | None], list[int]] = defaultdict(list)
+    for row in sent:
+        source, dest = (None if is_client(end) else end for end in (row.process, row.dest))
+        earlier_ns = times_ns[row.type, source, dest]
+        simultaneous_from = bisect_left(earlier_ns, row.time)
+        previous_ns = earlier_ns[simultaneous_from - 1] if simultaneous_from else 0
+        at_s = (previous_ns + row.time) / 2 / NS_PER_S
+        # The fewest digits that still fall between the two messages.
+        rounded = (round(at_s, digits) for digits in range(3, 10))
+        at_s = next((time_s for time_s in rounded if previous_ns < round(time_s * NS_PER_S) < row.time), at_s)
+        nth = len(earlier_ns) - simultaneous_from + 1
+        match = Match.model_validate({"message": row.type, "from": source, "to": dest, "nth": nth})
+        yield row, at_s, match
+        for ends in product({source, None}, {dest, None}):
+            times_ns[row.type, *ends].append(row.time)
