@@ -94,9 +94,8 @@ def compare(
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     loaded_experiments = [load_file(find_experiment(name), catalogue()) for name in experiments]
-    program_key = "system.service.start" if loaded_experiments[0].system.service else "system.command"
-    broken_names = broken.split(",") if broken else []
-    variants = list_variants(experiments, broken_names, vary or [], commands or [], program_key=program_key)
+    systems = [experiment.system for experiment in loaded_experiments]
+    variants = list_variants(experiments, broken.split(",") if broken else [], vary or [], commands or [], systems)
 
     is_simulated = all(map(_can_simulate, loaded_experiments)) if simulate is None else simulate
     if dask is not None and not is_simulated:

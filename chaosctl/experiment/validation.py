@@ -55,7 +55,7 @@ def check_system(scope: Scope) -> None:
     _check_placement(scope)
     _check_quorums(scope)
     _check_replication(scope)
-    if system.broken is not None and pattern is not None and system.broken not in pattern.broken:
+    if system.broken and pattern is not None and system.broken not in pattern.broken:
         diagnostics.add(("system", "broken"), unknown_name_text("broken variant", system.broken, tuple(pattern.broken)))
     if system.pattern is None and system.is_external:
         _reject_pattern_keys(scope)

@@ -251,6 +251,8 @@ class CompareDocument(TypedDict):
     is_interrupted: bool
     columns: list[ColumnSummary]
     metrics: list[ComparedMetric]
+    highlight: list[str]
+    """The metrics that the experiments name in `highlight`."""
     folder: NotRequired[str]
 
 

@@ -173,14 +173,18 @@ def short_legend(document: CompareDocument, table: Sequence[Row]) -> str:
 # Which metrics get a row.
 
 
-def select_metrics(metric_slices: Sequence[ComparedMetric], metrics: Collection[str]) -> Iterator[ComparedMetric]:
-    """Select the measurements to show: all slices of `metrics`, or else the main slices of each default metric."""
+def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Iterator[ComparedMetric]:
+    """Select the measurements to show: all slices of `metrics`, or else the main slices of the usual metrics.
+
+    The usual ones include those that the experiments highlight, because their descriptions say to look at them.
+    """
+    metric_slices = document["metrics"]
     if metrics:
         for metric_slice in metric_slices:
             if metric_slice["metric"] in metrics and set(metric_slice["slice"]) <= SIDES | OUTCOMES:
                 yield metric_slice
     else:
-        for metric in CLIENT_METRICS + INTERNAL_METRICS:
+        for metric in dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]]):
             yield from _main_slices(metric, metric_slices)
 
 
@@ -219,9 +223,11 @@ def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[
     if any(_verdict_counts(column).keys() != {"pass"} for column in columns):
         yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
 
-    metric_slices = list(select_metrics(document["metrics"], metrics))
+    metric_slices = list(select_metrics(document, metrics))
     if not metrics:
-        metric_slices = list(filter(is_worth_showing, metric_slices))
+        metric_slices = [
+            one for one in metric_slices if one["metric"] in document["highlight"] or is_worth_showing(one)
+        ]
     for phase, title in PHASE_LABELS.items():
         in_phase = [metric_slice for metric_slice in metric_slices if metric_slice["phase"] == phase]
         if in_phase:
@@ -268,7 +274,7 @@ def detailed_rows(document: CompareDocument, symbols: Symbols, metrics: Collecti
 
     deadlines = {column["deadline"] for column in columns}
     by_metric: dict[str, list[ComparedMetric]] = {}
-    for metric_slice in select_metrics(document["metrics"], metrics):
+    for metric_slice in select_metrics(document, metrics):
         by_metric.setdefault(metric_slice["metric"], []).append(metric_slice)
     for metric, metric_slices in by_metric.items():
         yield from _metric_rows(metric_slices, with_deadline(printable(metric), deadlines), document["seeds"])

@@ -45,6 +45,7 @@ def as_document(comparison: Comparison) -> CompareDocument:
         "is_interrupted": comparison.is_interrupted,
         "columns": [_summarize_column(column) for column in comparison.columns],
         "metrics": _compare_metrics(comparison.columns),
+        "highlight": sorted({name for column in comparison.columns for name in column.experiment.highlight}),
     }
 
 

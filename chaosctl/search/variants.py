@@ -17,6 +17,7 @@ from pathlib import Path
 import tomli
 
 from chaosctl.errors import BadInput
+from chaosctl.experiment.model import SystemTable
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.search_documents import LabelPart
 
@@ -52,20 +53,20 @@ def list_variants(
     broken: Sequence[str],
     varied: Sequence[str],
     commands: Sequence[str] = (),
-    *,
-    program_key: str = "system.command",
+    systems: Sequence[SystemTable] = (),
 ) -> list[Variant]:
     """Return the columns in order, or raise BadInput.
 
     `broken` names broken variants, which follow a column for the correct system. `varied` has entries such as
-    `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program, which
-    override `program_key`.
+    `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program. `systems` are the tables of
+    the experiments, which tell what these must override.
     """
     dimensions: list[_Dimension] = []
     if commands:
+        program_key = "system.service.start" if any(system.service for system in systems) else "system.command"
         dimensions.append(_command_dimension(commands, program_key))
     if broken:
-        dimensions.append(_broken_dimension(broken))
+        dimensions.append(_broken_dimension(broken, is_broken=any(system.broken for system in systems)))
     dimensions += _key_dimensions(varied)
 
     variants = []
@@ -93,10 +94,11 @@ def _command_dimension(commands: Sequence[str], key: str) -> _Dimension:
     return [_choice(label, f"{key}={_argv_as_toml(command)}") for label, command in zip(labels, commands, strict=False)]
 
 
-def _broken_dimension(names: Sequence[str]) -> _Dimension:
+def _broken_dimension(names: Sequence[str], *, is_broken: bool) -> _Dimension:
     """Return the correct system, followed by its broken variants."""
     broken = [_choice(name, f'system.broken="{name}"', *EXPECT_FAILURE) for name in names]
-    return [_choice(CORRECT_LABEL), *broken]
+    repairs = ('system.broken=""', 'expect.verdict="pass"', "expect.violates=[]") if is_broken else ()
+    return [_choice(CORRECT_LABEL, *repairs), *broken]
 
 
 def _key_dimensions(varied: Sequence[str]) -> list[_Dimension]:

@@ -374,3 +374,12 @@ def test_runs_on_processes_are_kept_below_the_comparison(arguments):
 def test_detailed_legend_explains_the_sign_of_a_lower_bound():
     document = as_document(comparison_of([make_result(0)], [make_result(0)]))
     assert ">=:" in render(document, UNICODE, 80, details=True)
+
+
+def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
+    command = ["compare", "outbox/no-dedup", "--broken", "no-dedup", "--seeds", "1", "--results", str(tmp_path)]
+    result = CliRunner().invoke(app, [*command, "--set", 'highlight=["redeliveries"]'])
+
+    rows = [line.split() for line in result.stdout.splitlines()]
+    assert ["verdict", "pass", "fail"] in rows
+    assert any(row[:1] == ["redeliveries"] for row in rows), "a highlighted metric has a row"

@@ -177,7 +177,7 @@ workload = { rate = 50 }
     ("chance", "kind"),
     [
         ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
-        ('network={ loss = "30%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
+        ('network={ loss = "20%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
         ('network.links=[{ from = "resource-manager", duplicate = "30%" }]', "duplicate"),
     ],
 )

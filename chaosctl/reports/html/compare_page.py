@@ -137,7 +137,7 @@ def _availability_y(share: float) -> float:
 
 def _metric_pictures(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[Picture]:
     """Yield box plots of each metric in which the variants differ. Only the first picture has a legend."""
-    selected = compare_text.select_metrics(document["metrics"], metrics)
+    selected = compare_text.select_metrics(document, metrics)
     differing = [metric for metric in selected if compare_text.is_worth_showing(metric) and _differs(metric)]
     values = [value for metric in differing for value in metric["values"] if value]
 
