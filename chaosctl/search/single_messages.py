@@ -34,7 +34,7 @@ _Rule = TypeVar("_Rule", NetworkTable, LinkRule)
 
 def has_random_messages(experiment: Experiment) -> bool:
     """Return whether chance decides if or when some messages arrive."""
-    rules = [experiment.network, *experiment.network.links]
+    rules: list[NetworkTable | LinkRule] = [experiment.network, *experiment.network.links]
     has_chance = any(0 < (share or 0) < 1 for rule in rules for share in (rule.loss, rule.duplicate))
     has_jitter = any(not isinstance(rule.latency, Constant | None) for rule in rules)
     return has_chance or has_jitter or any(map(_is_random, experiment.faults))
