@@ -121,7 +121,7 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
     if recording.faults and count_in_faults > MOSTLY * len(failures):
         # The faults may explain every failure, so the system needs requests without them.
         if info.is_scripted:
-            return "Let the faults end before the last step of workload.script."
+            return "Add operations to workload.script after the faults."
         return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.recovery))}s".'
 
     [(error, _)] = Counter(call.error or "net-timeout" for call in failures).most_common(1)

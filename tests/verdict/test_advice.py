@@ -64,6 +64,7 @@ PROVOCATIONS = {
     "only reads": (BANK, "workload.rate=200", "workload.options.audits=1"),
     "node down throughout": (BANK, "grace=1ms", with_faults(CRASH)),
     "script that aborts": (BANK, with_script(transfer(10**9))),
+    "script within a fault": (BANK, with_script(transfer(1)), with_faults(CRASH | {"restart_after": "300ms"})),
     "script that never starts": (
         BANK,
         with_script({"when": {"message": "commit"}, "node": "n1", "f": "audit"}),
