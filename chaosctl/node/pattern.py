@@ -185,7 +185,7 @@ class Pattern:
         A variant is a subclass of the role that it breaks, and so replaces that role. Its `companion_variants` replace
         further roles in the same way.
         """
-        if broken is None:
+        if not broken:
             return dict(self.roles)
         if broken not in self.broken:
             raise BadInput(f'{self.name} has no broken variant "{broken}". Valid: {", ".join(self.broken) or "none"}')

@@ -65,7 +65,7 @@ def make_launch_config(
         pattern=pattern,
         placement={role: list(hosts) for role, hosts in plan.placement.items()} or None,
         options=plan.timeouts.node_options,
-        broken=system.broken or None,
+        broken=system.broken,
         seed=plan.seed,
         origin_ns=origin_ns,
         slowdown=slowdown,
