@@ -42,8 +42,14 @@ class Queue:
         self._client.acknowledge(self._connection, self._name, delivery.entry_id)
 
     def fetch_payloads(self):
-        """Return all payloads that arrive within a few fetches, without acknowledging them."""
-        return [delivery.payload for _ in range(FETCH_ROUNDS) for delivery in self.fetch()]
+        """Return all payloads that arrive within a few fetches, without acknowledging them.
+
+        If a slow machine takes so long that a redelivery is due, each payload counts once.
+        """
+        started_s = time.monotonic()
+        payloads = [delivery.payload for _ in range(FETCH_ROUNDS) for delivery in self.fetch()]
+        is_redelivery_due = time.monotonic() - started_s >= REDELIVER_MS / 1000
+        return list(dict.fromkeys(payloads)) if is_redelivery_due else payloads
 
 
 @pytest.fixture

@@ -29,7 +29,8 @@ WHOLE_BODY = {"answer": ""}
 """Makes the whole body of a response the value of a read."""
 
 CLOSED_PORT = 1
-SHORT_TIMEOUT_S = 0.05
+SHORT_TIMEOUT_S = 1
+"""For answers that never come. A slow machine must still get the request out in this time."""
 
 
 @pytest.fixture

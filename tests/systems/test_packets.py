@@ -24,7 +24,7 @@ from chaosctl.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.linux.packets import PacketNetwork
 from chaosctl.linux.ports import split_address
 from chaosctl.network.effect import Effect
-from tests.conftest import HANG_TIMEOUT_S
+from tests.conftest import HANG_TIMEOUT_S, is_as_expected
 from tests.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 from tests.waiting import wait_until
 
@@ -34,7 +34,7 @@ PACKET_FAULTS = (
     '{ kind = "loss", probability = 0.2, at = "200ms", duration = "1s" }',
     '{ kind = "duplicate", at = "200ms", duration = "1s" }',
     '{ kind = "reorder", at = "200ms", duration = "1s" }',
-    '{ kind = "reset", target = "n3", at = "700ms", duration = "300ms" }',
+    '{ kind = "reset", target = "n3", at = "700ms", duration = "800ms" }',
     '{ kind = "partition", shape = "isolate", target = "n1", at = "1500ms", duration = "1s" }',
 )
 
@@ -59,7 +59,8 @@ def test_a_correct_store_passes_under_packet_faults(tmp_path):
 
     finished = run_one(plan, tmp_path, simulate=False)
 
-    assert finished.verdict.verdict == "pass", finished.verdict.reasons
+    assert is_as_expected(finished.verdict), finished.verdict.reasons
+    assert finished.verdict.checks["linearizable"].valid == "pass"
     assert all(row.touched for row in finished.recording.faults if row.phase == "healed")
     assert json.loads((finished.folder / "run.json").read_text())["mechanism"] == "packets"
     captured = packets_per_interface((finished.folder / "packets.pcapng").read_bytes())
