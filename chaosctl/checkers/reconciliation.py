@@ -20,6 +20,8 @@ from chaosctl.history.event_types.transactions import Damaged, DiscrepancyEvent,
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import settled_by_ns
+from chaosctl.verdict.liveness import suspected_on_busy_machine
+from chaosctl.verdict.machine import time_lost_ns
 from chaosctl.verdict.result import CheckResult, overdue, passed, violated
 
 
@@ -41,9 +43,13 @@ class ReconcilesExactly:
             evidence = event_evidence(repair, f"repaired {repair.subject}")
             return violated(f"{repair.subject} was repaired twice.", evidence, **counts)
         if invented:
-            report = f"reported {invented[0].subject}"
-            why = f"{invented[0].node} {report}, but there was no error."
-            return untested_if_disk_lost(recording, violated(why, event_evidence(invented[0], report), **counts))
+            certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
+            event = (certain or invented)[0]
+            report = f"reported {event.subject}"
+            why = f"{event.node} {report}, but there was no error."
+            finding = violated(why, event_evidence(event, report), **counts)
+            finding = untested_if_disk_lost(recording, finding)
+            return finding if certain else suspected_on_busy_machine(finding, recording)
         if missed:
             why = f"No node reported {missed[0].subject}."
             evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
@@ -77,6 +83,15 @@ def _lost_by_broker(recording: Recording) -> set[_Discrepancy]:
     names = (message.name for message in acknowledged_messages(recording) if message.finished_ns is None)
     # The first message of the transfer "c1-7" is named "c1-7". If it is sent again, it is named "c1-7/again1".
     return {_Discrepancy(name.partition("/again")[0], "missing") for name in names}
+
+
+def _was_held_up_in_broker(recording: Recording, report: DiscrepancyEvent) -> bool:
+    """Return whether a busy machine delayed the reported message. A reconciler takes a late one for missing."""
+    return report.kind == "missing" and any(
+        time_lost_ns(recording, message.acknowledgement.time, report.time)
+        for message in acknowledged_messages(recording)
+        if message.name == report.gid
+    )
 
 
 def _find_second_repair(recording: Recording) -> Repaired | None:

@@ -9,7 +9,7 @@ from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput, ExitCode, MissingRequirement
 from chaosctl.experiment.load import load
 from tests.backends.conftest import need
-from tests.conftest import text_of
+from tests.conftest import fails_given_time, text_of
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
@@ -34,7 +34,8 @@ def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processe
     need("redis")
     run = on_processes("outbox/redis-snapshots")
     assert run.as_expected, run.why
-    assert run.violated == {"acknowledged-messages"}
+    assert run.violated <= {"acknowledged-messages"}
+    assert fails_given_time("acknowledged-messages", run.finished.recording)
     assert 0 < run.metric("lost-writes") <= len(run.events("repaired"))
 
 

@@ -15,6 +15,9 @@ H_COMMITS = "n1 committed gid=h"
 DAMAGED = "n1 damaged gid=g kind=missing"
 REPORTED = "n1 discrepancy gid=g kind=missing"
 REPAIRED = "n1 repaired gid=g kind=missing"
+LATE_ON_BUSY_MACHINE = (
+    "@1300 n2 committed gid=g; !runner machine_busy process=n2 delay_ns=4e8 timeout_ns=5e7 delays=[[5e8,4e8]]"
+)
 
 
 @pytest.mark.parametrize(
@@ -33,6 +36,8 @@ REPAIRED = "n1 repaired gid=g kind=missing"
         (f"{REPORTED}; !n2 started lost_syncs=1", "unknown"),  # Its disk forgot something.
         (f"n1 message_acknowledged message=g consumer=n2; {REPORTED}", "pass"),  # A message broker lost it.
         (f"n1 message_acknowledged message=g consumer=n2; n2 committed gid=g; {REPORTED}", "fail"),
+        (f"@100 n1 message_acknowledged message=g consumer=n2; @1200 {REPORTED}; {LATE_ON_BUSY_MACHINE}", "unknown"),
+        (f"@1200 {REPORTED}; {LATE_ON_BUSY_MACHINE}", "fail"),  # No broker had it, so no delay explains it.
     ],
 )
 def test_reconciler_finds_exactly_the_damage(events, verdict):
