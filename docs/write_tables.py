@@ -4,7 +4,8 @@
     python docs/write_tables.py elections   # only commands that contain this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
-`label | metric/phase/slice`. An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
+`label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.
+An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
 part up to the next command. Tests fail if a page is out of date, or if a sentence of results.md no longer follows from
 its table (tests/cli/test_results.py).
 """
@@ -16,6 +17,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -72,6 +74,7 @@ def arguments(command: str) -> list[str]:
     return subprocess.run(words, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split("\0")[:-1]
 
 
+@cache  # The Chinese page has the same commands.
 def _output(command: str) -> str:
     with tempfile.TemporaryDirectory() as folder:
         words = [sys.executable, "-m", "chaosctl", *arguments(command)]

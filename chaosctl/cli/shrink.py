@@ -42,7 +42,8 @@ def shrink(
 
     RUN is a run folder, an experiment file or the name of a built-in experiment. chaosctl removes faults, operations,
     clients and nodes, and runs each result. It must fail all checks that the first run failed. A real system may not
-    fail in every run, so chaosctl tries each result up to 3 times.
+    fail in every run, so chaosctl tries each result up to 3 times. In simulation, random loss, duplicates and delays
+    become faults on single messages. That may change the seed.
 
     Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
     """

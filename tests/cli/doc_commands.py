@@ -1,7 +1,8 @@
 """Extracts the commands from documentation pages, so that tests can run them.
 
 A command is a line indented by four spaces, a `$` line in a `console` block, a `run:` or `script:` in a YAML block, or
-at least three words in backticks. It must exit with 0 unless a comment says `# exits with 2`.
+at least three words in backticks. It must exit with 0 unless a comment says `# exits with 2`, or
+"(exits with 2)" follows the backticks.
 
 `make conformance` runs the commands as written. CI runs the faster versions that `fast_version` returns.
 """
@@ -18,7 +19,7 @@ from chaosctl.experiment.library import find_experiment
 
 PROGRAMS = ("chaosctl", "make", "pytest", "python", "python3", "pip", "cp")
 INDENTED_COMMAND = re.compile(rf"^    (?=(?:{'|'.join(PROGRAMS)}) )(.+)$")
-INLINE_COMMAND = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`")
+INLINE_COMMAND = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`(?: \(exits with (\d+)\))?")
 
 INSTALLS = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
@@ -82,7 +83,7 @@ def _parse_page(text: str) -> Iterator[DocCommand]:
 
 def inline_commands(prose: str) -> list[DocCommand]:
     """Return the commands in backticks, which may span lines."""
-    return [DocCommand(" ".join(text.split())) for text in INLINE_COMMAND.findall(prose)]
+    return [DocCommand(" ".join(text.split()), int(code or 0)) for text, code in INLINE_COMMAND.findall(prose)]
 
 
 def _parse_command(line: str) -> DocCommand:

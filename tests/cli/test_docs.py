@@ -74,9 +74,10 @@ def test_the_documentation_has_few_short_pages():
     english_pages = [page for page in PAGES if page.name != "results.zh.md"]
     assert len(english_pages) == ENGLISH_PAGE_COUNT
 
-    # Generated tables and the reference are looked up, not read.
+    # Generated tables, the commands of tables and claims, and the reference are looked up, not read.
     texts = [page.read_text("utf-8") for page in english_pages if page.name != "reference.md"]
     prose = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in texts]
+    prose = [re.sub(r"\| `chaosctl .+\|$", "", text, flags=re.MULTILINE) for text in prose]
     assert sum(len(re.findall(r"[^\s|%]+", text)) for text in prose) <= MAX_WORDS
 
 
@@ -88,10 +89,25 @@ def test_claims_have_the_same_verdict_in_both_languages():
         assert translation.startswith(chinese[verdict.split()[0]])
 
 
-def _claims(page):
-    """Return the second column of the last table of a page."""
+def test_each_claim_has_one_command_in_both_languages():
+    english, translated = (_claims(DOCS / name, column=4) for name in ("results.md", "results.zh.md"))
+    for cell, translation in zip(english, translated, strict=True):
+        [command] = inline_commands(cell)
+        assert translation == f"`{command.text}`"
+
+
+def test_both_languages_have_the_same_tables():
+    def values(name):
+        tables = write_tables.shown(DOCS / name)
+        return [(table.command, [line.split("|")[2:] for line in table.written]) for table in tables]
+
+    assert values("results.zh.md") == values("results.md")
+
+
+def _claims(page, column=2):
+    """Return a column of the last table of a page, counted from 1."""
     table = page.read_text("utf-8").rpartition("|---|")[2].splitlines()[1:]
-    return [line.split("|")[2].strip() for line in table if line.startswith("|")]
+    return [line.split("|")[column].strip() for line in table if line.startswith("|")]
 
 
 # Outputs that the pages show.
@@ -112,6 +128,8 @@ def test_tables_match_their_commands(table):
     compare = get_command(app).get_command(None, "compare")
     with compare.make_context("compare", write_tables.arguments(table.command)[1:]) as run:
         columns = list_variants(run.params["experiments"], [], run.params["vary"] or [])
+        printed_metrics = set(run.params["metrics"])
+    assert {place.split("/")[0] for _, place in table.rows} <= printed_metrics, "the command does not print this row"
     header, _, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.written)
     assert header == ["", *(label_text(column.label, ", ") for column in columns)], HOW_TO_UPDATE
     assert [row[0] for row in rows] == [label for label, _ in table.rows], HOW_TO_UPDATE
@@ -151,6 +169,8 @@ def test_commands_exit_as_documented(page, checkout):
     for name, source in FILE_TO_SAVE.findall(page.read_text("utf-8")):
         (checkout / name).write_text(source, "utf-8")
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
+    if page.name == "results.zh.md":
+        skipped |= {command.text for command in find_commands(DOCS / "results.md")}
     failures = []
     for command in dict.fromkeys(find_commands(page)):
         if command.text in skipped or any(word in command.text for word in WORDS_THAT_NEED_SERVERS):

@@ -124,7 +124,6 @@ def test_separate_services_limit_a_crash_and_replicas_replace_the_crashed_part()
     rows = read_table("base/{together")
     together, split, replicated = rows["availability during the fault"]
     assert 0 == together < split < replicated == 100
-    assert rows["orders accepted during the fault"] == [0, 100, 100]
 
     _, split_messages, replicated_messages = rows["messages per operation"]
     assert replicated_messages > split_messages
