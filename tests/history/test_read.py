@@ -193,13 +193,13 @@ def test_latest_may_be_a_text_file(tmp_path):
     run_folder = write_run(tmp_path)
     (tmp_path / "x" / "latest").unlink()
     (tmp_path / "x" / "latest").write_text(run_folder.name + "\n")
-    assert find_runs(["x/latest"], tmp_path) == [run_folder]
+    assert [found.absolute() for found in find_runs(["x/latest"], tmp_path)] == [run_folder]
 
 
 def test_several_runs_are_found_in_the_order_they_are_named(tmp_path):
     run_a = write_run(tmp_path, "a")
     run_b = write_run(tmp_path, "b")
-    assert find_runs(["b", "a"], tmp_path) == [run_b, run_a]
+    assert [found.absolute() for found in find_runs(["b", "a"], tmp_path)] == [run_b, run_a]
 
 
 def test_unknown_runs_are_reported_with_suggestions(tmp_path):

@@ -20,7 +20,7 @@ from chaosctl.history.request_flow import CLIENT
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.captions import answer_words, request_words, words_for
 from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, Rank, Step
-from chaosctl.reports.sequence.faults import fault_notes
+from chaosctl.reports.sequence.faults import MAX_TRIGGER_NS, fault_notes
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent, Thread, entries_between
 from chaosctl.units import NS_PER_MS
 
@@ -70,7 +70,7 @@ def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagra
         scene.follow(workload)
         scene.start_ns = 0
     first_ns = min([scene.start_ns, *(call.invoked.time for call in scene.calls.values())])
-    last_ns = max([scene.end_ns + MARGIN_NS, scene.last_ns, *(call.ended_ns for call in scene.calls.values())])
+    last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.last_ns, *(call.ended_ns for call in scene.calls.values())])
     entries = entries_between(recording, first_ns - MARGIN_NS, last_ns)
 
     hit = _hit_thread(entries, scene)
@@ -179,11 +179,21 @@ def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
 
 
 def _hit_thread(entries: Sequence[Entry], scene: Scene) -> list[int]:
-    """Return the threads in which a node reached the point of a fault, or else the first whose message a fault hit."""
-    at_points = [entry.thread for entry in entries if isinstance(entry, Emitted) and entry.row.event == "point_reached"]
+    """Return the first thread that a fault aimed at, if any: by a point, a message, or an operator's command."""
+    events = [entry for entry in entries if isinstance(entry, Emitted)]
+    at_points = [event.thread for event in events if event.row.event == "point_reached"]
     occurrences = {fault.row.occurrence for fault in scene.faults if "match" in fault.row.details}
     on_links = [entry.thread for entry in entries if isinstance(entry, Sent) and entry.faults & occurrences]
-    return [thread for thread in at_points or on_links if thread is not None][:1]
+    commands = [fault for fault in scene.faults if fault.row.kind == "operator"]
+    commanded = [
+        event.thread
+        for event in events
+        for fault in commands
+        if "gid" in event.row.fields
+        and event.row.node in fault.row.targets
+        and 0 <= event.row.time - fault.start_ns <= MAX_TRIGGER_NS
+    ]
+    return [thread for thread in at_points + on_links + commanded if thread is not None][:1]
 
 
 def _evidence_threads(entries: Sequence[Entry], scene: Scene) -> list[int]:
@@ -246,13 +256,12 @@ class _Drawing:
         return thread in self._threads or (is_background and self._scene.start_ns <= time_ns <= self._scene.end_ns)
 
     def _is_passing_state(self, position: int, event: Emitted) -> bool:
-        """Return whether a transaction leaves this state at once, as when one write both prepares and commits it."""
+        """Return whether this is the decision or the preparation of a local transaction, which commits at once."""
         row = event.row
-        later = [entry.row for entry in self._entries[position + 1 : position + 4] if isinstance(entry, Emitted)]
-        return "gid" in row.fields and any(
-            (other.node, other.fields.get("gid")) == (row.node, row.fields["gid"])
+        later = [entry.row for entry in self._entries[position + 1 : position + 5] if isinstance(entry, Emitted)]
+        return row.event in ("decided", "prepared") and any(
+            (other.event, other.node, other.fields.get("gid")) == ("committed", row.node, row.fields.get("gid"))
             and other.time - row.time < NS_PER_MS // 2
-            and other.event in self._info.event_captions
             for other in later
         )
 
