@@ -16,9 +16,9 @@ from pathlib import Path
 import msgspec
 
 from benchmarks.rows import Row, Size
-from chaosctl.backends.launch import load_server
-from chaosctl.errors import ExitCode
-from chaosctl.history.exploration import ApplicationExploration
+from chaosctl.analysis.history.files.exploration import ApplicationExploration
+from chaosctl.services.backends.launch import load_server
+from chaosctl.support.errors import ExitCode
 
 SHOP = Path(__file__).parents[1] / "examples" / "shop"
 FIRST_FINDING_GOAL_S = 20

@@ -26,7 +26,7 @@ from statistics import fmean
 
 from benchmarks.rows import Row, Size
 from benchmarks.simulating import simulate
-from chaosctl.history.stored_run import read_run
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.html import page
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.rows import Row, Size
-from chaosctl.errors import ExitCode
+from chaosctl.support.errors import ExitCode
 
 ROUNDS = {Size.TINY: 1, Size.NORMAL: 3, Size.LONG: 9}
 

@@ -13,10 +13,10 @@ from random import Random
 from msgspec.structs import replace
 
 from benchmarks.rows import Row, Size
-from chaosctl.history.importing import imported_run_info
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import Operation
-from chaosctl.verdict.decide import judge_check
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.importing.formats import imported_run_info
+from chaosctl.analysis.verdict.decide import judge_check
 from tests.checkers import txn_stores
 
 CLIENTS = 20

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation

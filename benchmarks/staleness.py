@@ -12,7 +12,7 @@ from statistics import fmean
 
 from benchmarks.rows import Row, Size, near
 from benchmarks.simulating import simulate
-from chaosctl.history.registers import register_reads
+from chaosctl.analysis.history.registers import register_reads
 
 REPLICAS = 3
 

@@ -12,22 +12,22 @@ __version__ = "0.1.0"
 
 _NAMES_BY_MODULE = {
     "api": ["ExperimentResult", "HistoryResult", "check", "run"],
-    "errors": ["BadInput", "ChaosctlError"],
-    "events": ["Event"],
+    "support.errors": ["BadInput", "ChaosctlError"],
+    "node.event": ["Event"],
     "node.messages": ["ErrorCode", "Message", "RpcError"],
     "node.pattern": ["Duration", "Interval", "Options", "Pattern", "Timeout", "majority"],
     "node.role": ["Role"],
-    "history.recording": ["Recording"],
-    "history.records": ["Operation"],
-    "verdict.result": ["CheckResult", "Evidence", "overdue", "passed", "untested", "violated"],
-    "history.measurements": ["MeasuredValue"],
-    "metrics.metric": ["Observed"],
-    "workloads.workload": ["Invocation", "Outcome", "Workload"],
+    "analysis.history.recording": ["Recording"],
+    "analysis.history.records": ["Operation"],
+    "analysis.verdict.result": ["CheckResult", "Evidence", "overdue", "passed", "untested", "violated"],
+    "analysis.history.files.measurements": ["MeasuredValue"],
+    "analysis.metrics.metric": ["Observed"],
+    "runner.workloads.workload": ["Invocation", "Outcome", "Workload"],
     "faults.link_faults": ["LinkFault"],
     "faults.node_faults": ["NodeFault"],
     "faults.nodes": ["Nodes"],
     "faults.occurrence": ["Occurrence"],
-    "network.effect": ["Effect"],
+    "faults.network.effect": ["Effect"],
 }
 
 __all__ = [name for names in _NAMES_BY_MODULE.values() for name in names]

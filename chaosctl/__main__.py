@@ -3,7 +3,7 @@
 import gc
 import sys
 
-from chaosctl import garbage_collector
+from chaosctl.support import garbage_collector
 
 
 def main() -> None:

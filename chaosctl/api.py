@@ -23,20 +23,20 @@ from threading import Lock
 import msgspec
 import trio
 
+from chaosctl.analysis.history.files.findings import CheckResult, Verdict
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.importing.inference import HistoryOptions
 from chaosctl.cli.histories import check_history
-from chaosctl.cli.history_inference import HistoryOptions
 from chaosctl.cli.plans import load_plan
-from chaosctl.error_messages import converting_errors
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.values import toml_text
-from chaosctl.history.findings import CheckResult, Verdict
-from chaosctl.history.measurements import RunMetrics
-from chaosctl.history.records import Operation
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.slow_motion import run_slow_enough
-from chaosctl.user_code import UserCode
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.user_code import UserCode
 
 _RUN_LOCK = Lock()
 """Runs take turns, because the user's code of only one experiment can be active in a process."""

@@ -60,9 +60,9 @@ class ExperimentFile(pytest.File):
 
     def collect(self) -> "Iterator[pytest.Item]":
         """Yield one test per seed. An invalid file is a collection error that lists all diagnostics."""
-        from chaosctl.catalogue import catalogue
-        from chaosctl.errors import BadInput
         from chaosctl.experiment.load import load_file
+        from chaosctl.runner.catalogue import catalogue
+        from chaosctl.support.errors import BadInput
 
         try:
             experiment = load_file(self.path, catalogue())
@@ -76,7 +76,7 @@ class ExperimentFile(pytest.File):
 
     def _can_simulate(self) -> bool:
         from chaosctl.cli.plans import load_plan
-        from chaosctl.errors import BadInput
+        from chaosctl.support.errors import BadInput
 
         try:
             load_plan(self.path, seed=0, overrides=(), simulate=True)
@@ -96,9 +96,9 @@ class SeedItem(pytest.Item):
     def runtest(self) -> None:
         """Run the seed. Raises NotAsExpected if the result is unexpected or the run cannot be completed."""
         from chaosctl.cli.plans import load_plan
-        from chaosctl.errors import ChaosctlError, ExitCode
         from chaosctl.runner.run import run_in_simulation
         from chaosctl.runner.slow_motion import run_slow_enough
+        from chaosctl.support.errors import ChaosctlError, ExitCode
 
         results_folder = self.config.invocation_params.dir / RESULTS_FOLDER
         try:

@@ -10,10 +10,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from chaosctl.analysis.history.files.run_lookup import find_runs
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.plans import load_plan
 from chaosctl.experiment import library
-from chaosctl.history.run_lookup import find_runs
-from chaosctl.history.stored_run import read_run
 from chaosctl.reports.html import page
 from chaosctl.runner.run import run_in_simulation
 

@@ -15,18 +15,18 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.catalogue import catalogue
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.cli.plans import load_plan
-from chaosctl.errors import BadInput, MissingRequirement
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
-from chaosctl.history.phases import Phases
-from chaosctl.history.stored_run import read_run
 from chaosctl.reports.fault_text import describe_fault
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.machine import check_machine
-from chaosctl.systems.system import load_system
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import BadInput, MissingRequirement
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs" / "results.md"

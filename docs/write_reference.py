@@ -13,13 +13,13 @@ from typing import Any, get_type_hints
 
 from pydantic import BaseModel
 
-from chaosctl.catalogue import catalogue, load_fault
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
-from chaosctl.experiment.docstrings import key_docstrings
+from chaosctl.experiment.toml.docstrings import key_docstrings
 from chaosctl.experiment.values import Duration, duration_text, toml_text
 from chaosctl.faults.link_faults import LinkFault
-from chaosctl.reports import document
+from chaosctl.reports.ci import document
+from chaosctl.runner.catalogue import catalogue, load_fault
 
 DOCS = Path(__file__).parent
 TABLES: dict[str, type[BaseModel]] = {

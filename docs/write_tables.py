@@ -21,7 +21,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from chaosctl.history.search_documents import label_text
+from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.reports.formatting import format_metric
 
 ROOT = Path(__file__).parents[1]

@@ -12,17 +12,17 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.cli.plans import run_one
 from chaosctl.experiment.load import load
-from chaosctl.history.findings import VerdictDocument
-from chaosctl.history.recording import Recording
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.user_code import UserCode
-from chaosctl.verdict.decide import judge_check
+from chaosctl.support.user_code import UserCode
 
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
 # Tests that interrupt a run would then hang.

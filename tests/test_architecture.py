@@ -9,81 +9,29 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.catalogue import load_pattern
 from chaosctl.node.calls import AnsweredEarly
 from chaosctl.node.vocabulary import event_names
 from chaosctl.node.wire import tag_of
+from chaosctl.runner.catalogue import load_pattern
 from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
 
 ROOT = Path(__file__).parent.parent
 SOURCE = ROOT / "chaosctl"
 
-IMPORTED_ANYWHERE = {
-    "errors",
-    "error_messages",
-    "registry",
-    "user_code",
-    "units",
-    "events",
-    "masking",
-    "text",
-    "progress",
-    "garbage_collector",
-}
-
-# The packages that each package may import, besides itself and IMPORTED_ANYWHERE.
-ALLOWED_IMPORTS = {
-    "errors": set(),
-    "error_messages": set(),
-    "registry": set(),
-    "user_code": set(),
-    "units": set(),
-    "events": set(),
-    "masking": set(),
-    "text": set(),
-    "progress": set(),
-    "garbage_collector": set(),
-    "traffic": set(),
-    "node": set(),
-    "experiment": {"node"},
-    "network": {"experiment", "node"},
-    "history": {"experiment", "node"},
-    "patterns": {"node"},
-    "faults": {"network", "history", "experiment", "node"},
-    "workloads": {"network", "history", "experiment", "node"},
-    "verdict": {"checkers", "metrics", "network", "history", "experiment", "node"},
-    "checkers": {"verdict", "network", "history", "experiment", "node"},
-    "metrics": {"network", "history", "experiment", "node"},
-    "linux": {"network", "experiment", "node"},
-    "systems": {"linux", "experiment", "node"},
-    "backends": {"systems", "linux", "node"},
-    "adapter": {"systems", "linux", "experiment", "node"},
-    "runtimes": {"linux", "backends", "systems", "node"},
-    "runner": {
-        "traffic",
-        "runtimes",
-        "backends",
-        "adapter",
-        "systems",
-        "linux",
-        "faults",
-        "workloads",
-        "checkers",
-        "verdict",
-        "metrics",
-        "network",
-        "history",
-        "experiment",
-        "node",
-    },
-}
-ALLOWED_IMPORTS["catalogue"] = ALLOWED_IMPORTS["runner"] - {"runtimes", "backends"} | {"patterns"}
-ALLOWED_IMPORTS["search"] = ALLOWED_IMPORTS["runner"] | {"runner", "catalogue"}
-ALLOWED_IMPORTS["reports"] = ALLOWED_IMPORTS["search"] - {"search"}
-ALLOWED_IMPORTS["cli"] = ALLOWED_IMPORTS["search"] | {"search", "reports", "catalogue"}
-
-PATTERN_LOADERS = {"chaosctl/runtimes/_supervising.py", "chaosctl/runtimes/simulation.py", "chaosctl/node/__main__.py"}
-"""Modules below `patterns` that may use its registry to load a pattern by name."""
+PACKAGES = (
+    "support",
+    "node",
+    "patterns",
+    "experiment",
+    "analysis",
+    "faults",
+    "services",
+    "runner",
+    "search",
+    "reports",
+    "cli",
+)
+"""From the bottom to the top. Each imports only itself and those before it."""
 
 MAX_BODY_LINES = 50
 MAX_BROAD_EXCEPTS = 6
@@ -131,15 +79,14 @@ def imported_packages(tree: ast.Module) -> set[str]:
 
 
 def test_a_module_imports_downwards_only() -> None:
+    assert {path.name for path in SOURCE.iterdir() if (path / "__init__.py").exists()} == set(PACKAGES)
     forbidden_imports = {}
     for path, tree in parse_modules().items():
-        package = path.relative_to(SOURCE).parts[0].removesuffix(".py")
-        allowed = ALLOWED_IMPORTS.get(package, set()) | {package} | IMPORTED_ANYWHERE
-        if str(path.relative_to(ROOT)) in PATTERN_LOADERS:
-            allowed |= {"patterns", "runtimes"}
-        if package in ALLOWED_IMPORTS and not imported_packages(tree) <= allowed:
-            forbidden_imports[str(path)] = imported_packages(tree) - allowed
-    assert not forbidden_imports, "these import upwards or sideways"
+        package = path.relative_to(SOURCE).parts[0]
+        allowed = PACKAGES[: PACKAGES.index(package) + 1] if package in PACKAGES else PACKAGES
+        if forbidden := imported_packages(tree).intersection(PACKAGES).difference(allowed):
+            forbidden_imports[str(path)] = forbidden
+    assert not forbidden_imports, "these import upwards"
 
 
 def test_no_import_cycles() -> None:
@@ -196,8 +143,8 @@ def is_broad(handler: ast.ExceptHandler) -> bool:
 
 def test_at_most_six_broad_excepts() -> None:
     """Only packages that call the classes of users may catch every exception."""
-    packages = [path.parent.name for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)]
-    assert set(packages) <= {"chaosctl", "verdict", "runner", "runtimes", "systems", "adapter"}
+    packages = [path.relative_to(SOURCE).parts[0] for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)]
+    assert set(packages) <= {"support", "analysis", "runner", "services"}
     assert len(packages) <= MAX_BROAD_EXCEPTS
 
 

@@ -60,8 +60,8 @@ def _violation_of_import(node: ast.Import | ast.ImportFrom) -> str | None:
             continue
         if top in FORBIDDEN_MODULES:
             return f"imports {name}: use the role's calls"
-        if top == "chaosctl" and rest.partition(".")[0] not in {"node", "patterns", "events"}:
-            return f"imports {name}: patterns import chaosctl.node and chaosctl.events"
+        if top == "chaosctl" and rest.partition(".")[0] not in {"node", "patterns"}:
+            return f"imports {name}: patterns import only chaosctl.node"
     return None
 
 
@@ -222,7 +222,7 @@ def test_pattern_uses_only_the_role_api(path: Path) -> None:
         "import random",
         "from random import choice",
         "from uuid import uuid4",
-        "from chaosctl.network.link import Link",
+        "from chaosctl.faults.network.link import Link",
         "open('x')",
         "hash('n1')",
         "with CancelScope(shield=True): pass",
@@ -244,7 +244,7 @@ def test_lint_rejects_forbidden_code(source: str) -> None:
         "from random import Random",
         "from collections.abc import Callable",
         "from chaosctl.node.role import Role",
-        "from chaosctl.patterns.paxos import Acceptor",
+        "from chaosctl.patterns.consensus.paxos import Acceptor",
         "for node in sorted({'n1', 'n2'}): pass",
         "any(node in votes for node in {'n1', 'n2'})",
         "with self.timeout(1): pass",

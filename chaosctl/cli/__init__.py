@@ -12,8 +12,8 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
-from chaosctl.error_messages import converting_errors
-from chaosctl.errors import ChaosctlError, ExitCode
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ChaosctlError, ExitCode
 
 STDOUT_FD = 1
 STDERR_FD = 2
@@ -48,7 +48,7 @@ def _exit_on_interrupt(_signal: int, _frame: FrameType | None) -> None:
 def _report_to_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
     from chaosctl.cli.github import report_to_github  # noqa: PLC0415 - only needed here.
-    from chaosctl.reports.github import error_annotations  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.ci.github import error_annotations  # noqa: PLC0415 - slow to import.
 
     with suppress(OSError):
         report_to_github(error_annotations(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")

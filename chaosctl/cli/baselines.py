@@ -11,14 +11,14 @@ from pathlib import Path
 import typer
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.cli.plans import load_plan
-from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.findings import BaselineComparison
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
 from chaosctl.search.pool import core_count
+from chaosctl.support.errors import BadInput, Diagnostic
 
 
 @dataclass(frozen=True)

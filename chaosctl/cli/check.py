@@ -12,21 +12,21 @@ import msgspec
 import typer
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.folder import METRICS_FILE, VERDICT_FILE, write_json
+from chaosctl.analysis.history.files.run_lookup import find_runs
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.importing.inference import HistoryOptions
+from chaosctl.analysis.verdict.decide import judge
 from chaosctl.cli.histories import check_history
-from chaosctl.cli.history_inference import HistoryOptions
 from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import showing_progress
-from chaosctl.error_messages import cannot_write
-from chaosctl.errors import BadInput, Diagnostic, ExitCode
-from chaosctl.history.findings import CheckResult
-from chaosctl.history.folder import METRICS_FILE, VERDICT_FILE, write_json
-from chaosctl.history.recording import Recording
-from chaosctl.history.run_lookup import find_runs
-from chaosctl.history.stored_run import StoredRun, read_run
-from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.history_text import CheckedHistory, text_of
-from chaosctl.verdict.decide import judge
+from chaosctl.reports.html.drawing import drawing_of
+from chaosctl.support.error_messages import cannot_write
+from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
 
 NEWEST_RUN = ""
 """Stands in for a name if the user gives none."""
@@ -171,8 +171,8 @@ def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
 @showing_progress()
 def _reevaluate(folder: Path) -> StoredRun:
     """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
-    from chaosctl.catalogue import pattern_of  # noqa: PLC0415 - slow to import.
-    from chaosctl.metrics import measure_all  # noqa: PLC0415 - slow to import.
+    from chaosctl.analysis.metrics import measure_all  # noqa: PLC0415 - slow to import.
+    from chaosctl.runner.catalogue import pattern_of  # noqa: PLC0415 - slow to import.
     from chaosctl.runner.plan import select_checks  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
@@ -191,12 +191,13 @@ def _save_verdict_and_metrics(run: StoredRun) -> None:
 
 
 def _print_run(run: StoredRun, *, as_json: bool) -> None:
-    from chaosctl.reports import document, terminal  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
     if as_json:
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
     else:
-        terminal.render(run, terminal.standard_console())
+        full.render(run, full.standard_console())
 
 
 def _print_history(history: CheckedHistory, *, as_json: bool) -> None:

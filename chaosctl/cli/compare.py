@@ -13,29 +13,30 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.catalogue import catalogue
+from chaosctl.analysis.history.files.folder import write_json
+from chaosctl.analysis.history.files.search_documents import CompareDocument
+from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results
 from chaosctl.cli.output import print_json, stdout_symbols, write_page
 from chaosctl.cli.plans import load_plan
 from chaosctl.cli.progress import ProgressLine, interruptible
-from chaosctl.errors import BadInput, Diagnostic, ExitCode
-from chaosctl.experiment.diagnostics import diagnostic_without_line
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.history.folder import write_json
-from chaosctl.history.search_documents import CompareDocument
-from chaosctl.metrics import METRICS
-from chaosctl.reports import compare_text, github
+from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
+from chaosctl.reports.ci import github
+from chaosctl.reports.searches import compare_text
 from chaosctl.reports.symbols import UNICODE
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare import Column, Comparison, create_folder, fill_columns, keep_worst_runs, simulate_job
 from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.variants import Variant, list_variants
-from chaosctl.user_code import is_user_file
+from chaosctl.support.errors import BadInput, Diagnostic, ExitCode
+from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
 """Number of seeds by runtime."""

@@ -11,7 +11,14 @@ from typing import Any
 import msgspec
 import tomli
 
-from chaosctl.catalogue import (
+from chaosctl.experiment import library
+from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings
+from chaosctl.experiment.toml.type_hints import is_duration
+from chaosctl.experiment.values import duration_text, toml_text
+from chaosctl.node.pattern import Pattern
+from chaosctl.node.vocabulary import disk_points, event_names, message_types
+from chaosctl.runner.catalogue import (
     catalogue,
     load_check,
     load_fault,
@@ -20,14 +27,7 @@ from chaosctl.catalogue import (
     load_workload,
     patterns_by_group,
 )
-from chaosctl.experiment import library
-from chaosctl.experiment.docstrings import key_docstrings, option_docstrings
-from chaosctl.experiment.model import FaultTable
-from chaosctl.experiment.type_hints import is_duration
-from chaosctl.experiment.values import duration_text, toml_text
-from chaosctl.node.pattern import Pattern
-from chaosctl.node.vocabulary import disk_points, event_names, message_types
-from chaosctl.systems.system import load_system
+from chaosctl.services.servers.system import load_system
 
 
 class Option(msgspec.Struct):

@@ -11,8 +11,8 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command
 
-from chaosctl.error_messages import converting_errors
-from chaosctl.registry import load
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.registry import load
 
 
 class CommandEntry(NamedTuple):

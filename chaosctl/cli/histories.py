@@ -13,21 +13,21 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.checkers import OBJECT_CHECKS, QUEUE_CHECKS
-from chaosctl.checkers.evidence import value_text
-from chaosctl.checkers.linearizability.models import Mutex, ReentrantMutex, Register
-from chaosctl.checkers.objects import split_by_key
-from chaosctl.cli.data_types import BANK_CHECKS, DATA_TYPES, FALLBACK_CHECKS, HISTORY_CHECKS
-from chaosctl.cli.history_inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
-from chaosctl.errors import BadInput
+from chaosctl.analysis.checks import OBJECT_CHECKS, QUEUE_CHECKS
+from chaosctl.analysis.checks.consistency.objects import split_by_key
+from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.checks.linearizability.models import Mutex, ReentrantMutex, Register
+from chaosctl.analysis.history.balances import opening_balances
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, FALLBACK_CHECKS, HISTORY_CHECKS
+from chaosctl.analysis.importing.formats import import_history
+from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
+from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.history.balances import opening_balances
-from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.importing import import_history
-from chaosctl.history.recording import Recording
 from chaosctl.reports.history_text import CheckedHistory
-from chaosctl.verdict.decide import judge_check
-from chaosctl.verdict.result import CheckResult, Verdict
+from chaosctl.support.errors import BadInput
 
 CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
 """The checks that take a model. They get the whole history, even if it has many keys."""

@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
-from chaosctl.catalogue import patterns_by_group
-from chaosctl.checkers import CHECKS
+from chaosctl.analysis.checks import CHECKS
+from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.output import print_json
-from chaosctl.errors import BadInput
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.faults import FAULTS
-from chaosctl.metrics import METRICS
-from chaosctl.systems import SYSTEMS
-from chaosctl.workloads import WORKLOADS
+from chaosctl.runner.catalogue import patterns_by_group
+from chaosctl.runner.workloads import WORKLOADS
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.support.errors import BadInput
 
 if TYPE_CHECKING:
     from chaosctl.cli.entries import Entry

@@ -8,15 +8,15 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.cli.output import print_json
-from chaosctl.error_messages import cannot_write
-from chaosctl.errors import BadInput
 from chaosctl.experiment.examples import EXAMPLES
-from chaosctl.experiment.schema import schema
 from chaosctl.experiment.starter import starter
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.experiment.validation import NAME_SYNTAX
+from chaosctl.experiment.toml.schema import schema
+from chaosctl.experiment.validation.tables import NAME_SYNTAX
+from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.support.error_messages import cannot_write
+from chaosctl.support.errors import BadInput
 
 USAGE_EXAMPLES = """\
   chaosctl new service                 an HTTP service with three nodes

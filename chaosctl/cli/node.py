@@ -4,8 +4,8 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.errors import require_linux
-from chaosctl.node.__main__ import serve
+from chaosctl.runner.runtimes.__main__ import serve
+from chaosctl.support.errors import require_linux
 
 
 def node(

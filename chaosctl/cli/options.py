@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.errors import BadInput
+from chaosctl.support.errors import BadInput
 
 
 def parse_seconds(option: str, text: str) -> float:

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 import msgspec
 import typer
 
-from chaosctl.errors import ExitCode
 from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.support.errors import ExitCode
 
 if TYPE_CHECKING:
-    from chaosctl.history.findings import BaselineComparison
+    from chaosctl.analysis.history.files.findings import BaselineComparison
 
 MIN_COLUMNS = 60
 
@@ -32,7 +32,7 @@ def print_json(document: Mapping[str, object]) -> None:
 
 def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline, which holds the saved results of earlier simulations."""
-    from chaosctl.reports.baseline_text import render  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.searches.baseline_text import render  # noqa: PLC0415 - slow to import.
 
     if as_json:
         print_json({"baseline": msgspec.to_builtins(comparison)})
@@ -56,7 +56,7 @@ def terminal_width() -> int:
 
 def write_page(path: Path, text: str) -> None:
     """Write an HTML page and print its path on stderr. Raises RunError if it cannot be written."""
-    from chaosctl.history.folder import write_text  # noqa: PLC0415 - slow to import.
+    from chaosctl.analysis.history.files.folder import write_text  # noqa: PLC0415 - slow to import.
 
     path.parent.mkdir(parents=True, exist_ok=True)
     write_text(path, text)

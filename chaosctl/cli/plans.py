@@ -13,18 +13,18 @@ from pathlib import Path
 
 import typer
 
-from chaosctl.catalogue import catalogue, load_workload, pattern_of
+from chaosctl.analysis.history.files.run_lookup import CommandRuns, save_command
 from chaosctl.cli.programs import resolve_programs
 from chaosctl.cli.progress import showing_progress
-from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.run_lookup import CommandRuns, save_command
+from chaosctl.runner.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_in_simulation, run_on_processes
 from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic
 
 RANDOM_SEED_BITS = 32
 """Keeps a random seed short enough to type after --seed."""
@@ -128,9 +128,9 @@ def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
 def _watcher(*, verbose: bool) -> Watcher:
     """Return the function that shows a run on processes while it is in progress."""
     if verbose:
-        from chaosctl.reports.node_logs import follow  # noqa: PLC0415 - only needed with --verbose.
+        from chaosctl.reports.terminal.node_logs import follow  # noqa: PLC0415 - only needed with --verbose.
 
         return follow
-    from chaosctl.reports.live import report_slow_start, watch  # noqa: PLC0415 - simulation runs without it.
+    from chaosctl.reports.terminal.live import report_slow_start, watch  # noqa: PLC0415 - simulation runs without it.
 
     return watch if sys.stderr.isatty() else report_slow_start

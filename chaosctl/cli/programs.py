@@ -15,17 +15,17 @@ from pathlib import Path
 
 import typer
 
-from chaosctl.errors import BadInput, require_linux
 from chaosctl.experiment.credentials import tables_with_secrets
-from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable
 from chaosctl.experiment.service import packet_settings, transport_of
 from chaosctl.experiment.suggestions import nearest_name
-from chaosctl.experiment.toml_positions import path_text
-from chaosctl.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.masking import references
-from chaosctl.systems.system import load_system
-from chaosctl.text import shell_argument
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.toml.positions import path_text
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import BadInput, require_linux
+from chaosctl.support.masking import references
+from chaosctl.support.text import shell_argument
 
 INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", ".sh": "sh"}
 """The usual interpreter of a script, by file extension."""
@@ -83,7 +83,7 @@ def _require_installed_system(experiment: Experiment, toml_file: Path) -> None:
 def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
     """Raise BadInput if a server of an application, or the driver with which chaosctl asks it, is not installed."""
     for name, kind in experiment.system.servers().items():
-        from chaosctl.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
+        from chaosctl.services.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
 
         if install_command := SERVERS[kind].install_command():
             raise BadInput(

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import TracebackType
 
-from chaosctl import progress
+from chaosctl.support import progress
 
 MIN_REDRAW_INTERVAL_S = 0.2
 

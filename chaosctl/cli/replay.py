@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
+from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
-from chaosctl.errors import ExitCode
-from chaosctl.history.run_lookup import find_runs
 from chaosctl.search.replay import Replay
 from chaosctl.search.replay import replay as replay_run
-from chaosctl.text import printable
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable
 
 
 def replay(

@@ -12,16 +12,16 @@ from typing import Annotated
 import msgspec
 import typer
 
-from chaosctl import progress
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
+from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
+from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import RecordedResults, parse_seconds
 from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width
 from chaosctl.cli.progress import showing_progress
-from chaosctl.errors import BadInput
-from chaosctl.history.exploration import ApplicationExploration, read_exploration
-from chaosctl.history.folder import HTML_REPORT_FILE, JUNIT_FILE, create_run_folder, write_text
-from chaosctl.history.run_lookup import find_runs, read_last_command
-from chaosctl.history.stored_run import StoredRun, read_run
-from chaosctl.units import NS_PER_S
+from chaosctl.support import progress
+from chaosctl.support.errors import BadInput
+from chaosctl.support.units import NS_PER_S
 
 
 def report(
@@ -92,11 +92,11 @@ def print_run(
     if exploration:
         _print_exploration(exploration, folder, as_json=as_json)
     elif as_json:
-        from chaosctl.reports import document  # noqa: PLC0415 - slow to import.
+        from chaosctl.reports.ci import document  # noqa: PLC0415 - slow to import.
 
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
     elif as_markdown:
-        from chaosctl.reports import markdown  # noqa: PLC0415 - slow to import.
+        from chaosctl.reports.ci import markdown  # noqa: PLC0415 - slow to import.
 
         typer.echo(markdown.render(run), nl=False)
     else:
@@ -106,7 +106,7 @@ def print_run(
 @showing_progress()
 def _write_reports(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
     """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
-    from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 
     renderers: dict[str, Callable[[StoredRun], str]] = {}
@@ -136,13 +136,13 @@ def _print_transcripts(folders: list[Path], start: str | None, end: str | None) 
 
 def _print_side_by_side(folders: list[Path]) -> None:
     """Print two runs side by side."""
-    from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
-    terminal.side_by_side([read_run(folder) for folder in folders], terminal.standard_console())
+    full.side_by_side([read_run(folder) for folder in folders], full.standard_console())
 
 
 def _print_exploration(exploration: ApplicationExploration, folder: Path, *, as_json: bool) -> None:
-    from chaosctl.reports import findings_text  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.searches import findings_text  # noqa: PLC0415 - slow to import.
 
     if as_json:
         print_json(msgspec.to_builtins(exploration))
@@ -156,24 +156,24 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
     If the run is worse than the baseline, the comparison comes first. If that is the run's only problem, we leave out
     the report, unless `show_all` is set. If the run is not worse, the comparison comes last.
     """
-    from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.terminal import full  # noqa: PLC0415 - slow to import.
 
     if run.baseline is not None and run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
         if run.verdict is not None and run.verdict.as_expected and not show_all:
             return
-    console = terminal.standard_console()
+    console = full.standard_console()
     if quiet:
-        terminal.render_headline(run, console)
+        full.render_headline(run, console)
     else:
-        terminal.render(run, console, show_all=show_all)
+        full.render(run, console, show_all=show_all)
     if run.baseline is not None and not run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
 
 
 def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:
     """Write the reports of all runs of the last command. Experiments that gave no run are errors in JUnit."""
-    from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.ci import junit  # noqa: PLC0415 - slow to import.
 
     command = read_last_command(results)
     _write_reports(command.folders(results), as_html=as_html, as_junit=as_junit)

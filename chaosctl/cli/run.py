@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import exit_code_of, print_comparison, stdout_symbols
 from chaosctl.cli.plans import load_plans, recorded_command, run_one
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_run
-from chaosctl.errors import BadInput, ChaosctlError, ExitCode
 from chaosctl.experiment.library import find_experiment
-from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import BASELINE_FILE, write_json
-from chaosctl.history.stored_run import read_run
-from chaosctl.reports import screen, terminal
+from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.plan import Plan
+from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode
 
 if TYPE_CHECKING:
     from chaosctl.cli.baselines import SavedBaseline
@@ -109,7 +109,7 @@ class _RunPrinter:
         if self.as_json or self.quiet or self.show_all:
             print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
         else:
-            screen.render(read_run(folder), terminal.standard_console())
+            screen.render(read_run(folder), full.standard_console())
         if self.has_summary:
             self.summaries.append(screen.ExperimentSummary.of(read_run(folder), stdout_symbols()))
             typer.echo()
@@ -124,7 +124,7 @@ class _RunPrinter:
             return
         skipped_names = names[len(self.summaries) :]
         skipped = [screen.ExperimentSummary.without_run(name, "not started") for name in skipped_names]
-        screen.render_summary([*self.summaries, *skipped], terminal.standard_console())
+        screen.render_summary([*self.summaries, *skipped], full.standard_console())
 
 
 def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:
@@ -145,7 +145,7 @@ def _require_slowdown_possible(plans: list[Plan], *, simulate: bool) -> None:
 
 def _report_to_github(folder: Path, name: str) -> None:
     """Show a run in a GitHub workflow: annotations in the experiment's file, and a summary."""
-    from chaosctl.reports import github, markdown  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.ci import github, markdown  # noqa: PLC0415 - slow to import.
 
     run = read_run(folder)
     file = find_experiment(name)

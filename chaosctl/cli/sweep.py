@@ -11,25 +11,26 @@ from typing import Annotated, Any
 
 import typer
 
+from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.folder import safe_join, safe_name
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
 from chaosctl.cli.output import exit_code_of, print_comparison, print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
-from chaosctl.errors import ExitCode
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import safe_join, safe_name
-from chaosctl.reports import github, markdown, sweep_text
-from chaosctl.reports.sweep_text import progress_line
+from chaosctl.reports.ci import github, markdown
+from chaosctl.reports.searches import sweep_text
+from chaosctl.reports.searches.sweep_text import progress_line
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import JobRunner, core_count
 from chaosctl.search.seed_job import ProcessRunner, SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, keep_worst, seed_jobs
 from chaosctl.search.sweep import sweep as run_sweep
+from chaosctl.support.errors import ExitCode
 
 DEFAULT_SIMULATED_SEEDS = 100
 DEFAULT_REAL_SEEDS = 10

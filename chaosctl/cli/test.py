@@ -11,15 +11,15 @@ from typing import Annotated, Any
 
 import typer
 
-from chaosctl.catalogue import catalogue
+from chaosctl.analysis.history.files.run_lookup import CommandRuns
 from chaosctl.cli.options import Results
 from chaosctl.cli.plans import plan_of, recorded_command, run_one
 from chaosctl.cli.report import print_run
-from chaosctl.errors import BadInput, ExitCode
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text, parse_seconds
 from chaosctl.experiment.service_defaults import CAS_SHARE
-from chaosctl.history.run_lookup import CommandRuns
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput, ExitCode
 
 
 def _option(metavar: str, help_text: str, *names: str, **settings: Any) -> Any:

@@ -6,15 +6,15 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.catalogue import catalogue, pattern_of
 from chaosctl.cli.options import Experiments, Overrides
 from chaosctl.cli.output import print_json
-from chaosctl.errors import BadInput, ExitCode
 from chaosctl.experiment.drawing import draw_schedule, glyphs_for
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.runner.catalogue import catalogue, pattern_of
+from chaosctl.support.errors import BadInput, ExitCode
 
 
 def validate(

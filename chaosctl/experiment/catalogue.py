@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from chaosctl.experiment.metric_needs import MetricNeed
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.validation.metric_needs import MetricNeed
 from chaosctl.node.pattern import Pattern
-from chaosctl.user_code import UserCode
+from chaosctl.support.user_code import UserCode
 
 SystemClass = type[Any]
 """A subclass of `systems.system.System`. That package is above this one, so the class cannot be imported here."""
@@ -22,7 +22,7 @@ SystemClass = type[Any]
 class Catalogue:
     """The names that an experiment may use, with functions that load their definitions on demand.
 
-    `chaosctl.catalogue.catalogue()` returns the real one. Tests build smaller ones.
+    `chaosctl.runner.catalogue.catalogue()` returns the real one. Tests build smaller ones.
     """
 
     systems: tuple[str, ...]

@@ -7,9 +7,9 @@ environment variable and leaves a reference to it: "postgresql://shop:hunter2@db
 import re
 from typing import Any
 
-from chaosctl import masking
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.values import TomlTable
+from chaosctl.support import masking
 
 SECRET_TABLES = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
 """The tables that may hold secrets, by their parent. Command faults may hold them too."""

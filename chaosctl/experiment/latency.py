@@ -28,7 +28,7 @@ from chaosctl.experiment.model import (
     Pareto,
     Uniform,
 )
-from chaosctl.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 MIN_LATENCY_S = 0.001
 """Timers of real processes cannot tell a shorter latency from none."""

@@ -9,8 +9,8 @@ begins with the line `# Start here.`. A name has the form `folder/stem`, where t
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.support.errors import BadInput
 
 START_MARKER = "# Start here."
 

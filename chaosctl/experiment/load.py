@@ -15,29 +15,35 @@ An error in steps 1 and 2 ends the loading. Steps 3 to 5 continue after an error
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from chaosctl.errors import BadInput
-from chaosctl.experiment.application_validation import check_application
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.credentials import hide_secrets
-from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.fault_validation import check_faults, check_when
 from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Experiment, TableWithOptions
-from chaosctl.experiment.options import check_options, duration_options
-from chaosctl.experiment.overrides import apply_overrides
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
-from chaosctl.experiment.scope import Scope
 from chaosctl.experiment.selection import Selection
 from chaosctl.experiment.service_defaults import add_defaults
-from chaosctl.experiment.service_validation import check_service
-from chaosctl.experiment.tables import TableBuilder
 from chaosctl.experiment.thresholds import convert_thresholds
 from chaosctl.experiment.timeouts import Timeouts
-from chaosctl.experiment.toml import decode, parse, read_file
-from chaosctl.experiment.toml_positions import locate, path_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.overrides import apply_overrides
+from chaosctl.experiment.toml.parsing import decode, parse, read_file
+from chaosctl.experiment.toml.positions import locate, path_text
+from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.trial_file import find_application, with_application
-from chaosctl.experiment.validation import check_expect, check_network, check_system, check_top_level, check_workload
+from chaosctl.experiment.validation.effects import check_application
+from chaosctl.experiment.validation.faults import check_faults, check_when
+from chaosctl.experiment.validation.options import check_options, duration_options
+from chaosctl.experiment.validation.scope import Scope
+from chaosctl.experiment.validation.services import check_service
+from chaosctl.experiment.validation.tables import (
+    check_expect,
+    check_network,
+    check_system,
+    check_top_level,
+    check_workload,
+)
 from chaosctl.experiment.values import TomlTable, duration_text, toml_text
+from chaosctl.support.errors import BadInput
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
 """These keys do not change what happens in a run: `[swarm]` cannot vary them."""

@@ -12,11 +12,11 @@ Maelstrom's, and docs/maelstrom-node.md lists the differences. nemesis.py schedu
 from contextlib import suppress
 from dataclasses import dataclass
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment.nemesis import default_slot_s, schedule_faults, untimed_faults
 from chaosctl.experiment.service import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share, toml_assignments
+from chaosctl.support.errors import BadInput
 
 WORKLOADS = (
     "bank",

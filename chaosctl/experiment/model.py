@@ -24,7 +24,7 @@ from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
 from chaosctl.experiment.subject import APPLICATION_TEXT, service_text, system_text
 from chaosctl.experiment.values import Duration, DurationRange, OptionalShare, Range, Share, duration_text
-from chaosctl.user_code import UserCode, is_user_file
+from chaosctl.support.user_code import UserCode, is_user_file
 
 
 class Table(BaseModel):

@@ -15,9 +15,9 @@ from collections.abc import Sequence
 from math import ceil
 from typing import NamedTuple
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.support.errors import BadInput
 
 NEMESES = ("pause", "kill", "partition")
 """In the order in which their faults happen."""

@@ -13,11 +13,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
-from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable, children
-from chaosctl.user_code import UserCode, is_user_file
+from chaosctl.support.user_code import UserCode, is_user_file
 
 NO_FILE = "<text>"
 """The file name of an experiment that was given as text."""

@@ -13,7 +13,7 @@ from typing import Literal
 import msgspec
 
 from chaosctl.experiment.model import Experiment, FaultTable, means_clients
-from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.toml.positions import KeyPath
 
 PACKET_FAULTS = ("loss", "duplicate", "reorder")
 """Faults that affect single packets, which a TCP proxy cannot apply."""

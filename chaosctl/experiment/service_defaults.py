@@ -19,13 +19,13 @@ import msgspec
 from chaosctl.experiment import application
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_plan
-from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
-from chaosctl.experiment.scope import find_system
 from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES
-from chaosctl.experiment.type_hints import is_share
-from chaosctl.experiment.validation import MAX_NODES
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.type_hints import is_share
+from chaosctl.experiment.validation.scope import find_system
+from chaosctl.experiment.validation.tables import MAX_NODES
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share
 
 CAS_SHARE = 0.2

@@ -8,8 +8,8 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from chaosctl.experiment.docstrings import option_docstrings
-from chaosctl.experiment.type_hints import describe_type, is_duration, list_item_type
+from chaosctl.experiment.toml.docstrings import option_docstrings
+from chaosctl.experiment.toml.type_hints import describe_type, is_duration, list_item_type
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.pattern import Pattern
 

@@ -1,8 +1,8 @@
 """Converts the bounds of thresholds, such as `max = "50ms"` or `min = "95%"`, to numbers in the metric's unit."""
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import TomlTable, parse_duration, parse_share, short_toml_text
 
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}

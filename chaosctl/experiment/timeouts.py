@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, get_type_hints
 
 from chaosctl.experiment.latency import MIN_LATENCY_S, round_trip_s, timeout_factor
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
-from chaosctl.experiment.options import duration_options
+from chaosctl.experiment.validation.options import duration_options
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Interval, Pattern, Pause, Timeout
 

@@ -17,12 +17,12 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.errors import BadInput
-from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.overrides import apply_overrides
 from chaosctl.experiment.service_defaults import service_tables
-from chaosctl.experiment.toml import decode, parse, read_file
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.overrides import apply_overrides
+from chaosctl.experiment.toml.parsing import decode, parse, read_file
 from chaosctl.experiment.values import TomlTable, toml_assignments
+from chaosctl.support.errors import BadInput
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
 """The keys that come from the application's file."""

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, Literal, Protocol
 
-from chaosctl.network.effect import Effect
+from chaosctl.faults.network.effect import Effect
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import Message
 

@@ -11,12 +11,15 @@ from typing import Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
-from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import Latency, Match, When
+from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.network.effect import Effect, MessageFilter
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import (
     Target,
@@ -29,10 +32,7 @@ from chaosctl.faults.targets import (
     sort_nodes,
     target_names,
 )
-from chaosctl.network.effect import Effect, MessageFilter
-from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.network import TCP_DATA
-from chaosctl.units import to_ns
+from chaosctl.support.units import to_ns
 
 
 class LinkFault(Fault):

@@ -16,10 +16,10 @@ from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, fi
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share, duration_text, parse_duration
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_target
-from chaosctl.network.effect import Effect
 from chaosctl.node import messages
 from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of

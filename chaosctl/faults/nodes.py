@@ -21,7 +21,7 @@ import msgspec
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.node.messages import Clock, Disconnect, Disk, Message
-from chaosctl.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 _DISK_SEVERITY = get_args(DiskAfterCrash)
 """From least to most data lost."""

@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.network.effect import Effect
-from chaosctl.network.labelled import LabelledMessage
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.labelled import LabelledMessage
 
 UNNUMBERED = -1
 """The `number` of an occurrence that faults.jsonl does not mention yet."""

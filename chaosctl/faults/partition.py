@@ -13,12 +13,12 @@ from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
-from chaosctl.experiment.scope import MAELSTROM_SERVICES
+from chaosctl.experiment.validation.scope import MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_groups, resolve_target
-from chaosctl.network.effect import Effect
 
 Cut = tuple[str, str]
 """A blocked link: (sender, receiver)."""

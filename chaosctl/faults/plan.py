@@ -14,13 +14,13 @@ from random import Random
 
 import msgspec
 
-from chaosctl.experiment.fault_validation import MAX_OCCURRENCES
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.validation.faults import MAX_OCCURRENCES
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.network.labelled import Hold
 from chaosctl.faults.triggers import Trigger
-from chaosctl.network.labelled import Hold
-from chaosctl.units import to_ns
+from chaosctl.support.units import to_ns
 
 
 def plan_faults(faults: Sequence[Fault], random: Random, load_ns: int) -> list[PlannedFault]:

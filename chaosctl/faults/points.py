@@ -7,8 +7,8 @@ That works only if the node is known in advance. Otherwise the node reports the 
 
 from typing import NamedTuple
 
-from chaosctl.experiment.fault_validation import POINT_SYNTAX
 from chaosctl.experiment.model import When
+from chaosctl.experiment.validation.faults import POINT_SYNTAX
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.targets import LEADER_KEYWORDS, resolve_target, sort_nodes, target_names

@@ -19,20 +19,20 @@ from functools import partial
 from itertools import count
 from typing import Any, cast
 
+from chaosctl.analysis.history.records import EventRow, FaultPhase, FaultRow
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED, Occurrence
 from chaosctl.faults.plan import PlannedFault, Window, plan_faults
 from chaosctl.faults.points import PointPass, TriggerPoint, self_acting_nodes
 from chaosctl.faults.triggers import SeenLabels, Trigger
-from chaosctl.history.records import EventRow, FaultPhase, FaultRow
-from chaosctl.network.effect import Effect
-from chaosctl.network.labelled import LabelledMessage
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
-from chaosctl.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 LATE_RESTART_NS = NS_PER_MS
 """How soon a node restarts if it still crashes at a point after the workload has ended."""

@@ -11,11 +11,11 @@ Random choices use `control.random` and lists in a fixed order, so the same seed
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment.model import is_client
-from chaosctl.experiment.scope import GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES
+from chaosctl.experiment.validation.scope import GENERIC_TARGETS, LEADER_TARGETS, MAELSTROM_SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.node.pattern import majority
+from chaosctl.support.errors import BadInput
 
 TARGET_KEYWORDS = (*LEADER_TARGETS, *GENERIC_TARGETS, "rest")
 """Targets that are not the name of a node, role or service."""

@@ -16,13 +16,13 @@ the kind of trigger:
 import difflib
 from collections import Counter
 
+from chaosctl.analysis.history.records import EventRow
 from chaosctl.experiment.model import When
 from chaosctl.faults.control import Control
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.link import LinkEnds
 from chaosctl.faults.points import TriggerPoint
 from chaosctl.faults.targets import name_matcher
-from chaosctl.history.records import EventRow
-from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.link import LinkEnds
 
 MAX_REMEMBERED_LABELS = 1000
 MAX_SUGGESTED_LABELS = 3

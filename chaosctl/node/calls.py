@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager
 from random import Random
 from typing import Any
 
-from chaosctl.events import Event, fields_of
 from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S
+from chaosctl.node.event import Event, fields_of
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.points import Point

@@ -18,7 +18,6 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple, get_type_hints
 
-from chaosctl.errors import BadInput
 from chaosctl.node.messages import CONTROL_MESSAGES, Error, Init, InitOk, Message
 from chaosctl.node.role import Role
 from chaosctl.node.wire import (
@@ -26,6 +25,7 @@ from chaosctl.node.wire import (
     envelope_decoder,
     tag_of,
 )
+from chaosctl.support.errors import BadInput
 
 SPECIAL_HANDLERS = frozenset({"on_operator", "on_error"})
 """Methods that start with `on_`, but that the node calls by other rules.

@@ -21,9 +21,9 @@ from typing import Any, Protocol
 
 import msgspec
 
-from chaosctl.errors import BadInput
 from chaosctl.node.messages import PointAction
-from chaosctl.units import NS_PER_S
+from chaosctl.support.errors import BadInput
+from chaosctl.support.units import NS_PER_S
 
 MAX_LOST_SYNCS = 16
 """How many of a disk's latest syncs the `lose-tail` fault can undo."""

@@ -12,9 +12,9 @@ from typing import Protocol
 import msgspec
 
 from chaosctl.node.database import EmbeddedDatabase
-from chaosctl.node.events import EventReporter, HeldEvent
 from chaosctl.node.host import Host, NodeClock
 from chaosctl.node.points import PointTracker
+from chaosctl.node.reporter import EventReporter, HeldEvent
 from chaosctl.node.requests import DuplicateFilter
 from chaosctl.node.role import Database, MessageBroker, Store
 from chaosctl.node.row_locks import RowLocks
@@ -61,7 +61,7 @@ class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faste
 
 
 class Backends:
-    """Creates embedded storage for roles. A subclass in `chaosctl.backends` uses real servers instead."""
+    """Creates embedded storage for roles. A subclass in `chaosctl.services.backends` uses real servers instead."""
 
     def store(self, node: Incarnation, role: str) -> BackendStore:
         return RoleStore(node.store, node.points, role)

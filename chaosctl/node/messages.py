@@ -12,7 +12,7 @@ from typing import Annotated, ClassVar, Literal
 
 import msgspec
 
-from chaosctl.events import snake_case
+from chaosctl.node.event import snake_case
 
 RUNNER = "runner"
 """The address of the runner, the process that conducts the experiment.

@@ -19,15 +19,14 @@ from typing import Any
 import msgspec
 import trio
 
-from chaosctl.errors import BadInput
 from chaosctl.node.calls import RoleCalls
 from chaosctl.node.dispatch import ControlHandlers, Dispatcher
-from chaosctl.node.events import EventReporter
 from chaosctl.node.host import ArmedPoint, Host, NodeClock, Settings
 from chaosctl.node.incarnation import Backends, Incarnation
 from chaosctl.node.messages import Arm, Clock, Disarm, Disconnect, Disk, Error, Init, InitOk, Operator
 from chaosctl.node.pattern import Options, Pattern
 from chaosctl.node.points import PointTracker
+from chaosctl.node.reporter import EventReporter
 from chaosctl.node.requests import DuplicateFilter
 from chaosctl.node.role import Role
 from chaosctl.node.rpcs import PendingRpcs
@@ -35,6 +34,7 @@ from chaosctl.node.seeds import LazyRandom
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import MessageEncoder, envelope_decoder
 from chaosctl.node.workers import MAX_EARLY_MESSAGES, WorkerPool
+from chaosctl.support.errors import BadInput
 
 # `Error` is here only to make a union. For a single class, msgspec would accept a body without a `type`.
 _decode_init = envelope_decoder((Init, Error))

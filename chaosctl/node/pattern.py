@@ -18,10 +18,10 @@ from typing import Annotated, Any, Literal, cast
 
 import msgspec
 
-from chaosctl.errors import BadInput
 from chaosctl.node.role import Role
-from chaosctl.registry import load, load_user_object
-from chaosctl.user_code import activate_file, is_user_file
+from chaosctl.support.errors import BadInput
+from chaosctl.support.registry import load, load_user_object
+from chaosctl.support.user_code import activate_file, is_user_file
 
 Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 """An option in seconds; the experiment file writes it as a string with a unit ("50ms")."""

@@ -24,7 +24,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar, TypeVarTuple
 
-from chaosctl.events import Event
+from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.tables import Changes, Cursor
 

@@ -24,7 +24,7 @@ from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.host import Host
 from chaosctl.node.messages import Disk
 from chaosctl.node.points import Point, PointTracker
-from chaosctl.units import to_ns
+from chaosctl.support.units import to_ns
 
 DATABASE_PREFIX = "db/"
 """Keys under `<role>/db/` belong to the role's embedded database, and are hidden from its store."""

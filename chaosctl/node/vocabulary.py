@@ -19,11 +19,11 @@ from importlib.machinery import SourceFileLoader
 from types import CodeType, FunctionType, ModuleType
 from typing import TypeVar
 
-from chaosctl.error_messages import user_files
-from chaosctl.events import Event
+from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message
 from chaosctl.node.role import Role
 from chaosctl.node.wire import tag_of
+from chaosctl.support.error_messages import user_files
 
 T = TypeVar("T")
 

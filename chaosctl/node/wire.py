@@ -13,8 +13,8 @@ from typing import Any, Protocol, Union
 
 import msgspec
 
-from chaosctl.events import Event
 from chaosctl.node.codec import encode
+from chaosctl.node.event import Event
 from chaosctl.node.messages import RUNNER, Message, Request
 
 IDS_PER_INCARNATION = 1_000_000_000

@@ -8,5 +8,5 @@ or `shrink`. Reports only show a verdict, and never decide one.
 - Each module named `*_text` describes one search, or one kind of thing such as a fault.
 
 The tested programs write part of the text, so it may contain terminal escapes. All such text passes through
-`chaosctl.text.printable`, which escapes control characters and limits the length.
+`chaosctl.support.text.printable`, which escapes control characters and limits the length.
 """

@@ -18,16 +18,16 @@ import math
 import re
 from collections.abc import Iterator
 
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import Exited
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.history.calls import calls_of
-from chaosctl.history.event_types.runner import Exited
-from chaosctl.history.events import events_of
-from chaosctl.history.findings import VerdictDocument
-from chaosctl.history.folder import read_log_tail, safe_join
-from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.metric_values import overall_value
-from chaosctl.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)
 """Matches a line of stderr that names an error. Indented lines are stack frames, and do not match."""

@@ -8,7 +8,7 @@ too.
 
 from pathlib import Path
 
-from chaosctl.text import shell_argument
+from chaosctl.support.text import shell_argument
 
 DEFAULT_RESULTS = Path("results")
 

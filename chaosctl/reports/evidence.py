@@ -21,23 +21,23 @@ from operator import attrgetter
 
 import msgspec
 
-from chaosctl.checkers import CHECKS, load_check
-from chaosctl.checkers.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
-from chaosctl.errors import BadInput
-from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.findings import CheckResult, Evidence
-from chaosctl.history.phases import Phases, end_of_run_ns
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
-from chaosctl.history.request_flow import first_request
-from chaosctl.history.stored_run import StoredRun
+from chaosctl.analysis.checks import CHECKS, load_check
+from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import Phases, end_of_run_ns
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.fault_text import affected_nodes, list_active_faults
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.lost_messages import LostMessage, find_lost_update, lost_messages
 from chaosctl.reports.story import run_argument
 from chaosctl.reports.symbols import Symbols
-from chaosctl.text import printable, printable_json
-from chaosctl.units import NS_PER_MS
-from chaosctl.verdict.result import in_report_order
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable, printable_json
+from chaosctl.support.units import NS_PER_MS
 
 MAX_FINDINGS = 7
 """Findings shown per check. verdict.json has all of them."""

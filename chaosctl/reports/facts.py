@@ -17,21 +17,21 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.history.events import node_events
-from chaosctl.history.leadership import known_until_ns, leader_at, terms_of
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import FaultRow
-from chaosctl.history.stored_run import StoredRun
-from chaosctl.metrics.consistency import lost_writes
-from chaosctl.metrics.demand import demand_of
-from chaosctl.metrics.outages import Outage, outages_of
+from chaosctl.analysis.history.events import node_events
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import known_until_ns, leader_at, terms_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import FaultRow
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.outages import Outage, outages_of
 from chaosctl.reports.fault_text import fault_clause
 from chaosctl.reports.formatting import span_text, time_text
 from chaosctl.reports.link_fault_text import message_limit
 from chaosctl.reports.metric_values import overall_value
 from chaosctl.reports.node_names import name_nodes
 from chaosctl.reports.story import run_argument
-from chaosctl.text import plural, printable
+from chaosctl.support.text import plural, printable
 
 MAX_FACTS = 20
 """Lines in a report without `--all`."""

@@ -10,13 +10,13 @@ fault. A `FaultPeriod` adds when it began and ended.
 
 from collections.abc import Sequence
 
-from chaosctl.history.phases import FaultPeriod
-from chaosctl.history.records import FaultRow
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.records import FaultRow
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.link_fault_text import describe_link_fault, link_phrase, message_limit
 from chaosctl.reports.node_names import name_nodes
 from chaosctl.reports.partition_text import describe_partition
-from chaosctl.text import plural, printable
+from chaosctl.support.text import plural, printable
 
 MAX_LISTED_FAULTS = 3
 

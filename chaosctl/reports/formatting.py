@@ -13,8 +13,8 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from chaosctl.reports.symbols import Symbols
-from chaosctl.text import printable
-from chaosctl.units import NS_PER_S
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
     "majority": "majority side",

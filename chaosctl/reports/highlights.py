@@ -18,11 +18,11 @@ from collections.abc import Iterator
 
 import msgspec
 
-from chaosctl.history.findings import ThresholdResult
-from chaosctl.history.records import NOT_SENT
-from chaosctl.history.stored_run import StoredRun
-from chaosctl.metrics import depends_on_time
-from chaosctl.metrics.demand import demand_of
+from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.metrics import depends_on_time
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.reports.formatting import (
     PHASE_LABELS,
     SLICE_LABELS,
@@ -32,7 +32,7 @@ from chaosctl.reports.formatting import (
     time_text,
 )
 from chaosctl.reports.metric_values import outage_name, overall_value, unit_of
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 MAX_METRICS = 4
 """Metrics that the opening shows, besides the waiting operations and the latency."""

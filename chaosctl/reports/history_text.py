@@ -18,10 +18,10 @@ from collections.abc import Iterator
 
 import msgspec
 
-from chaosctl.history.findings import CheckResult, Counterexample
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import Operation
-from chaosctl.text import printable, printable_json
+from chaosctl.analysis.history.files.findings import CheckResult, Counterexample
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.support.text import printable, printable_json
 
 MAX_ARGUMENT_CHARS = 40
 

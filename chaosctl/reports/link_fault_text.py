@@ -9,10 +9,10 @@ The words come from the settings of the fault in the experiment file, which `Fau
 from collections.abc import Sequence
 from typing import Any
 
-from chaosctl.history.records import FaultRow
+from chaosctl.analysis.history.records import FaultRow
 from chaosctl.reports.formatting import space_units
 from chaosctl.reports.node_names import name_nodes
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 
 def describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.errors import BadInput
-from chaosctl.history.records import MessageRow, Operation
-from chaosctl.history.stored_run import StoredRun
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.records import MessageRow, Operation
+from chaosctl.support.errors import BadInput
 
 MAX_DROPPED_MESSAGES = 100_000
 """Later losses are ignored, which bounds memory."""

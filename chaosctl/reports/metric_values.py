@@ -1,8 +1,8 @@
 """Look up the metrics of a stored run. A run that did not finish has none, and a report must still be possible."""
 
-from chaosctl.history.measurements import MeasuredValue
-from chaosctl.history.stored_run import StoredRun
-from chaosctl.text import printable
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.support.text import printable
 
 
 def overall_value(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 MAX_NAMES = 5
 """A sentence counts the nodes if there are more than this."""

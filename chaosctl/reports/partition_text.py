@@ -7,7 +7,7 @@ first of these that it has. If the links are exactly those between two groups, w
 from collections.abc import Iterable, Sequence
 from itertools import product
 
-from chaosctl.history.records import FaultRow
+from chaosctl.analysis.history.records import FaultRow
 from chaosctl.reports.node_names import name_nodes
 
 PARTITION_SHAPES = {

@@ -12,14 +12,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.event_types.runner import NotRecovered, NotTried, StepEnded, UnlabelledTraffic
-from chaosctl.history.events import events_of
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import END_OF_TIME
-from chaosctl.metrics.demand import demand_of
-from chaosctl.text import printable
-from chaosctl.units import NS_PER_S
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.event_types.runner import NotRecovered, NotTried, StepEnded, UnlabelledTraffic
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
 
 
 class StepRow(NamedTuple):

@@ -14,19 +14,19 @@ from collections.abc import Iterator
 
 import msgspec
 
+from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
+from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, LATEST_LINK
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.verdict.machine import slowdown_advised
+from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.experiment.subject import system_text
-from chaosctl.history.findings import ThresholdResult, VerdictDocument
-from chaosctl.history.folder import EXPERIMENT_FILE, LATEST_LINK
-from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
 from chaosctl.reports.metric_values import unit_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
-from chaosctl.text import plural, printable, shell_argument
-from chaosctl.verdict.machine import slowdown_advised
-from chaosctl.verdict.result import in_report_order
+from chaosctl.support.text import plural, printable, shell_argument
 
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""

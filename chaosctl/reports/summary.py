@@ -19,13 +19,13 @@ from typing import NamedTuple, get_args
 
 import msgspec
 
-from chaosctl.history.event_types.runner import LimitReached, Problem
-from chaosctl.history.events import events_of
-from chaosctl.history.findings import ThresholdResult
-from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
-from chaosctl.history.stored_run import StoredRun
-from chaosctl.metrics import METRICS
-from chaosctl.metrics.demand import Result
+from chaosctl.analysis.history.event_types.runner import LimitReached, Problem
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.metrics import METRICS
+from chaosctl.analysis.metrics.demand import Result
 from chaosctl.reports.formatting import (
     SLICE_LABELS,
     format_bounds,
@@ -35,7 +35,7 @@ from chaosctl.reports.formatting import (
     with_deadline,
 )
 from chaosctl.reports.metric_values import outage_name, overall_value, unit_of
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 PHASE_COLUMNS = ("before", "faults", "after", "all")
 

@@ -24,15 +24,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
-from chaosctl.history.stored_run import StoredRun
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.formatting import join_nonempty
 from chaosctl.reports.story import story_of
-from chaosctl.text import printable, printable_json
-from chaosctl.units import NS_PER_S
+from chaosctl.support.text import printable, printable_json
+from chaosctl.support.units import NS_PER_S
 
 Row = Operation | EventRow | MessageRow | FaultRow
 

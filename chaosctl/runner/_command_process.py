@@ -11,7 +11,7 @@ import sys
 import tempfile
 from contextlib import suppress
 
-from chaosctl.masking import expand, mask_bytes
+from chaosctl.support.masking import expand, mask_bytes
 
 MAX_OUTPUT_CHARS = 200
 """How much of a failed command's output is quoted."""

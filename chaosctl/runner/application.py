@@ -14,9 +14,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from chaosctl.errors import RunError
-from chaosctl.experiment.model import Experiment
-from chaosctl.history.effects import (
+from chaosctl.analysis.history.effects import (
     Contract,
     EffectsRead,
     FinalReading,
@@ -25,18 +23,20 @@ from chaosctl.history.effects import (
     Trace,
     trace_ids,
 )
-from chaosctl.history.event_types.runner import Died
-from chaosctl.history.records import Operation, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import Died
+from chaosctl.analysis.history.records import Operation, UnservedOperation
+from chaosctl.experiment.model import Experiment
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.final_wait import FinalWait
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.queries import Queries
-from chaosctl.runtimes.delays import Stall
-from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
-from chaosctl.workloads.clients import Clients
-from chaosctl.workloads.workload import Invocation
+from chaosctl.runner.runtimes.delays import Stall
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 READ_INTERVAL_NS = 250 * NS_PER_MS
 

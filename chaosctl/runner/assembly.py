@@ -7,11 +7,11 @@ cannot be constructor arguments, so `_connect` sets them last.
 
 from functools import partial
 
+from chaosctl.analysis.history.event_types.runner import MalformedAnswer
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.faults.network.network import Network
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.event_types.runner import MalformedAnswer
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import FaultRow, Operation
-from chaosctl.network.network import Network
 from chaosctl.node.seeds import LazyRandom, random_stream
 from chaosctl.runner.application import Application
 from chaosctl.runner.clock import RunClock
@@ -31,14 +31,14 @@ from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
 from chaosctl.runner.router import Router
 from chaosctl.runner.run_folder import RunFolder
+from chaosctl.runner.runtimes.runtime import Runtime
 from chaosctl.runner.script import Script
 from chaosctl.runner.servers import Servers, create_servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.system_control import SystemControl
 from chaosctl.runner.trial_client import TrialClient
 from chaosctl.runner.trials import Trials
-from chaosctl.runtimes.runtime import Runtime
-from chaosctl.workloads.clients import Clients
+from chaosctl.runner.workloads.clients import Clients
 
 
 def assemble(

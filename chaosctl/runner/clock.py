@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from chaosctl.runner.journal import Journal
-from chaosctl.runtimes.runtime import Runtime, Timer
-from chaosctl.units import NS_PER_MS
+from chaosctl.runner.runtimes.runtime import Runtime, Timer
+from chaosctl.support.units import NS_PER_MS
 
 POLL_NS = 10 * NS_PER_MS
 """How often `wait_while` tests its condition by default."""

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from typing import NamedTuple
 
-from chaosctl.history.event_types.runner import CommandFailed
+from chaosctl.analysis.history.event_types.runner import CommandFailed
 from chaosctl.runner.journal import Journal
 
 CHILD_PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._command_process import main; main()"

@@ -18,8 +18,6 @@ The conductor only acts and records. The verdict is derived from the recording a
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from chaosctl import progress
-from chaosctl.errors import RunError
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application import Application
@@ -38,8 +36,10 @@ from chaosctl.runner.script import Script
 from chaosctl.runner.servers import Servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.trials import Search, Trials
-from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
-from chaosctl.workloads.clients import Clients
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.support import progress
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 FLUSH_INTERVAL_NS = 100 * NS_PER_MS
 """Bounds how much of the recording is lost if chaosctl is killed."""

@@ -4,7 +4,7 @@ The limit is generous: it lets every node talk to every other at full speed, and
 """
 
 from chaosctl.runner.plan import Plan
-from chaosctl.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 MAX_EVENTS_PER_LINK = 3_000
 """Simulated events per second that a link between two nodes may cause: three messages per millisecond."""

@@ -15,10 +15,10 @@ After "idle" and "deadline", the check counts a missing effect as lost. After th
 import math
 from collections.abc import Sequence
 
-from chaosctl.history.effects import Reading, WaitEnding
-from chaosctl.runtimes.delays import Stall
-from chaosctl.verdict.liveness import MIN_DELAY_SHARE
-from chaosctl.verdict.machine import lost_to_delays_ns
+from chaosctl.analysis.history.effects import Reading, WaitEnding
+from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
+from chaosctl.analysis.verdict.machine import lost_to_delays_ns
+from chaosctl.runner.runtimes.delays import Stall
 
 
 class FinalWait:

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.history.records import Operation, UnservedOperation
-from chaosctl.workloads.workload import Invocation, Workload
+from chaosctl.analysis.history.records import Operation, UnservedOperation
+from chaosctl.runner.workloads.workload import Invocation, Workload
 
 MIN_ANSWERS = 2
 """Answers that prove a route has recovered. A single one may be luck."""

@@ -10,8 +10,7 @@ from contextlib import nullcontext
 
 import trio
 
-from chaosctl import garbage_collector, progress
-from chaosctl.history.recorder import Recorder
+from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from chaosctl.runner.assembly import assemble
@@ -23,8 +22,9 @@ from chaosctl.runner.machine import connect_service, mount_disks
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.run_folder import RunFolder
-from chaosctl.runtimes.runtime import Launch
-from chaosctl.units import NS_PER_S
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.support import garbage_collector, progress
+from chaosctl.support.units import NS_PER_S
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
@@ -39,8 +39,8 @@ def host_on_processes(
     main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, slowdown: float
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
-    from chaosctl.runtimes.processes import Processes
-    from chaosctl.runtimes.supervisor import Supervisor, remove_data
+    from chaosctl.runner.runtimes.processes import Processes
+    from chaosctl.runner.runtimes.supervisor import Supervisor, remove_data
 
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     interrupts = Interrupts(status)
@@ -109,9 +109,9 @@ def _host_simulation(
 ) -> None:
     """Run `main` and update `status`. A simulation that exceeds its event limit is recorded as incomplete."""
     from chaosctl.node.node import Node
-    from chaosctl.runtimes.simulated_node import SimulatedHost
-    from chaosctl.runtimes.simulation import Simulation, run_simulated
-    from chaosctl.runtimes.virtual_clock import LimitReached
+    from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+    from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
+    from chaosctl.runner.runtimes.virtual_clock import LimitReached
 
     plan.experiment.code.activate()
 

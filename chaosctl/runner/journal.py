@@ -10,11 +10,11 @@ from typing import ParamSpec
 
 import msgspec
 
-from chaosctl.history.event_types.runner import LimitReached, PastNetwork, Problem, RunnerEvent
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.event_types.runner import LimitReached, PastNetwork, Problem, RunnerEvent
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
-from chaosctl.runtimes.runtime import Runtime
+from chaosctl.runner.runtimes.runtime import Runtime
 
 MAX_EARLY_ROWS = 100_000
 """Size of the buffer before time 0. Further rows are dropped."""

@@ -10,14 +10,14 @@ The first two also say which *slowdown* would have helped: the factor by which t
 `verdict/machine.py` reads these events.
 """
 
-from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
+from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runtimes.cpu_probe import slowdown_for
-from chaosctl.runtimes.delays import MachineDelay, Stall
-from chaosctl.runtimes.runtime import Runtime
-from chaosctl.units import NS_PER_MS, NS_PER_S
-from chaosctl.workloads.operation_log import Tally
+from chaosctl.runner.runtimes.cpu_probe import slowdown_for
+from chaosctl.runner.runtimes.delays import MachineDelay, Stall
+from chaosctl.runner.runtimes.runtime import Runtime
+from chaosctl.runner.workloads.operation_log import Tally
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_LATENESS_RATIO = 1.5
 """Delay that the machine may add to a message, as a multiple of the link latency, before metrics change.

@@ -15,8 +15,8 @@ import msgspec
 from chaosctl.experiment.model import SystemTable
 from chaosctl.node.host import Settings
 from chaosctl.runner.plan import Plan
-from chaosctl.units import to_ns
-from chaosctl.user_code import is_user_file
+from chaosctl.support.units import to_ns
+from chaosctl.support.user_code import is_user_file
 
 
 class LaunchConfig(msgspec.Struct, frozen=True):
@@ -91,7 +91,7 @@ def make_launch_config(
 
 def _command_of(system: SystemTable) -> tuple[str, ...] | None:
     if system.has_services:
-        from chaosctl.adapter.adapter import adapter_command  # noqa: PLC0415 - only services need it.
+        from chaosctl.services.adapter.adapter import adapter_command  # noqa: PLC0415 - only services need it.
 
         return adapter_command()
     return tuple(system.command) if system.command else None

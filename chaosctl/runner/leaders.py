@@ -6,7 +6,7 @@ Checks do not use this. They derive the terms from the recording, in `history/le
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from chaosctl.history.records import EventRow
+from chaosctl.analysis.history.records import EventRow
 
 
 class Leaders:

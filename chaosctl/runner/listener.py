@@ -11,10 +11,10 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.analysis.history.event_types.runner import MalformedLine, NodeProblem, PointReached, Synced
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.event_types.runner import MalformedLine, NodeProblem, PointReached, Synced
-from chaosctl.history.records import EventRow
-from chaosctl.network.labelled import LabelledMessage
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.lateness import Lateness

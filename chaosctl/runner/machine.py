@@ -6,17 +6,17 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from chaosctl.backends.launch import load_server
-from chaosctl.errors import MissingRequirement, require_linux
 from chaosctl.experiment.service import transport_of
-from chaosctl.linux.power_cut import mount_power_cut_disks
-from chaosctl.linux.small_disk import enter_mount_namespace
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.run_folder import RunFolder
+from chaosctl.services.backends.launch import load_server
+from chaosctl.services.linux.power_cut import mount_power_cut_disks
+from chaosctl.services.linux.small_disk import enter_mount_namespace
+from chaosctl.support.errors import MissingRequirement, require_linux
 
 if TYPE_CHECKING:
-    from chaosctl.linux.packets import PacketNetwork
-    from chaosctl.linux.tcp_proxy import TcpProxy
+    from chaosctl.services.linux.packets import PacketNetwork
+    from chaosctl.services.linux.tcp_proxy import TcpProxy
 
 
 def check_machine(plan: Plan) -> None:
@@ -47,9 +47,9 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
     if not system.has_services:
         yield None
         return
-    from chaosctl.adapter.instructions import port_numbers, write_instructions  # noqa: PLC0415 - only services need these.
-    from chaosctl.linux.packets import PacketNetwork  # noqa: PLC0415
-    from chaosctl.linux.tcp_proxy import TcpProxy  # noqa: PLC0415
+    from chaosctl.services.adapter.instructions import port_numbers, write_instructions  # noqa: PLC0415 - only services need these.
+    from chaosctl.services.linux.packets import PacketNetwork  # noqa: PLC0415
+    from chaosctl.services.linux.tcp_proxy import TcpProxy  # noqa: PLC0415
 
     ports = port_numbers(system)
     if transport_of(plan.experiment) == "packets":

@@ -20,19 +20,19 @@ import msgspec
 import trio
 from msgspec.structs import asdict, replace
 
-from chaosctl.errors import USER_ERROR_PREFIX, RunError
-from chaosctl.events import TERMINATED
-from chaosctl.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
-from chaosctl.history.records import EventRow
-from chaosctl.linux.power_cut import cut_power
+from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.node.event import TERMINATED
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.launch import LaunchConfig
 from chaosctl.runner.leaders import Leaders
 from chaosctl.runner.node_stderr import NodeStderr
-from chaosctl.runtimes.runtime import KILLED_STATUS, Launch, Runtime
-from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
+from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, Runtime
+from chaosctl.services.linux.power_cut import cut_power
+from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""

@@ -6,8 +6,8 @@ in chaosctl from an error in the user's code, and from a refusal to run.
 
 import msgspec
 
-from chaosctl.errors import BUG_PREFIX, REFUSAL_PREFIX, USER_ERROR_PREFIX
-from chaosctl.runtimes.stderr_log import StderrExcerpt
+from chaosctl.runner.runtimes.stderr_log import StderrExcerpt
+from chaosctl.support.errors import BUG_PREFIX, REFUSAL_PREFIX, USER_ERROR_PREFIX
 
 
 class NodeStderr(msgspec.Struct, frozen=True):

@@ -15,20 +15,20 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from chaosctl.errors import BadInput, Diagnostic
-from chaosctl.experiment.fault_validation import POWER_CUT
+from chaosctl.analysis.verdict.machine import SCRIPT_ORDER_KEY
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import NodesByRole, find_serving_nodes, place_roles
 from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.experiment.validation.faults import POWER_CUT
 from chaosctl.faults.targets import target_names
 from chaosctl.node.pattern import Backend, BrokerSync, Pattern, server_of
-from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
-from chaosctl.units import to_ns
-from chaosctl.user_code import is_user_file
-from chaosctl.verdict.machine import SCRIPT_ORDER_KEY
-from chaosctl.workloads.application import ApplicationWorkload
-from chaosctl.workloads.workload import Workload
+from chaosctl.runner.workloads.application import ApplicationWorkload
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.servers.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
+from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.units import to_ns
+from chaosctl.support.user_code import is_user_file
 
 MAX_SCRIPT_STALL_S = 0.005
 """The longest stall of a process that a scripted workload tolerates. A longer one could reorder its messages."""

@@ -19,16 +19,16 @@ from typing import Any, TypeGuard, cast
 import msgspec
 import trio
 
-from chaosctl.adapter.expectation import Expectation, Shape
-from chaosctl.errors import RunError
+from chaosctl.analysis.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.experiment.model import SystemTable
-from chaosctl.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.node.messages import ErrorCode, error_name
-from chaosctl.text import as_sentence
-from chaosctl.workloads.clients import Clients
-from chaosctl.workloads.key_value import KeyValueOptions
-from chaosctl.workloads.mergeable import Set
-from chaosctl.workloads.workload import Invocation, Workload
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.key_value import KeyValueOptions
+from chaosctl.runner.workloads.mergeable import Set
+from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.services.adapter.http.expectation import Expectation, Shape
+from chaosctl.support.errors import RunError
+from chaosctl.support.text import as_sentence
 
 MAX_SUCCESSES = 30
 """Stop after this many operations, even if the workload has not produced every kind."""

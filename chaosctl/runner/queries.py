@@ -13,15 +13,15 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.adapter.query import MAX_QUERY_S, QueryRequest, QueryResult
-from chaosctl.errors import RunError
+from chaosctl.analysis.history.effects import Reading
 from chaosctl.experiment.application import services_for
 from chaosctl.experiment.model import QueryTable
-from chaosctl.history.effects import Reading
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
-from chaosctl.units import to_ns
+from chaosctl.services.adapter.query import MAX_QUERY_S, QueryRequest, QueryResult
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import to_ns
 
 MAX_QUOTED_CHARS = 60
 

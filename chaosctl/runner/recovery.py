@@ -14,11 +14,11 @@ from random import Random
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.history.records import NOT_SENT, UnservedOperation
+from chaosctl.analysis.history.records import NOT_SENT, UnservedOperation
 from chaosctl.runner.health import MIN_ANSWERS, Health, Route
-from chaosctl.units import NS_PER_MS
-from chaosctl.workloads.clients import Clients
-from chaosctl.workloads.workload import Invocation, Outcome, Workload
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation, Outcome, Workload
+from chaosctl.support.units import NS_PER_MS
 
 MAX_DRAWS = 100
 """The workload chooses its operations at random. To get one of a certain kind, we draw at most this many."""

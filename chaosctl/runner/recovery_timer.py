@@ -6,11 +6,11 @@ timed out, the others get no time at all. So a broken system costs one timeout, 
 
 from collections.abc import Awaitable, Callable
 
-from chaosctl.history.event_types.runner import NotRecovered, RecoveredLate
-from chaosctl.history.records import UnservedOperation
+from chaosctl.analysis.history.event_types.runner import NotRecovered, RecoveredLate
+from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Members
-from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S, to_ns
 
 MIN_REPORTED_WAIT_NS = NS_PER_S
 """A recovery that takes less is not worth a remark in the report."""

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.errors import ExitCode
-from chaosctl.history.findings import VerdictDocument
-from chaosctl.history.measurements import RunMetrics
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.recording import Recording
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.run_info import describe_run
+from chaosctl.support.errors import ExitCode
 
 
 class RunResult(msgspec.Struct, frozen=True):

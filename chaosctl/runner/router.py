@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 import msgspec
 
-from chaosctl.history.event_types.runner import (
+from chaosctl.analysis.history.event_types.runner import (
     ForeignSource,
     InboxFull,
     LineTooLong,
@@ -31,10 +31,10 @@ from chaosctl.history.event_types.runner import (
     UnknownDestination,
     UnknownSource,
 )
-from chaosctl.history.records import MessageRow
-from chaosctl.network.effect import Effect
-from chaosctl.network.link import MessageInTransit
-from chaosctl.network.network import RESET, Delivery, Network
+from chaosctl.analysis.history.records import MessageRow
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import RESET, Delivery, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.envelope import (
     ENVELOPE_TEMPLATE,
@@ -50,8 +50,8 @@ from chaosctl.runner.envelope import (
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
-from chaosctl.runtimes.runtime import OutputProblem, Runtime
-from chaosctl.workloads.clients import Clients
+from chaosctl.runner.runtimes.runtime import OutputProblem, Runtime
+from chaosctl.runner.workloads.clients import Clients
 
 if TYPE_CHECKING:
     from chaosctl.runner.traffic import Traffic

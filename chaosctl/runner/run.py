@@ -15,8 +15,9 @@ from pathlib import Path
 
 import trio
 
-from chaosctl.history.recorder import Recorder
-from chaosctl.metrics import measure_all
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_on_processes, host_recorded_simulation, host_simulation_in_memory
 from chaosctl.runner.machine import check_machine
@@ -24,7 +25,6 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.trials import Search, Trials
-from chaosctl.verdict.decide import judge
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""

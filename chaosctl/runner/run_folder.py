@@ -1,7 +1,7 @@
 """Creates the folder of a run, and writes its files. Only the JSONL logs come from the `Recorder`.
 
 The folder is readable however the run ends. run.json exists from the start, marked incomplete, and is written again at
-the end or after an error. The metrics and the verdict come last. `history/folder.py` defines the layout.
+the end or after an error. The metrics and the verdict come last. `analysis/history/files/folder.py` defines the layout.
 """
 
 import platform
@@ -17,21 +17,21 @@ import msgspec
 import trio
 
 from chaosctl import __version__
-from chaosctl.error_messages import cannot_write, converting_errors
-from chaosctl.errors import USER_ERROR_PREFIX, RunError
-from chaosctl.experiment.dump import dump
+from chaosctl.analysis.history.event_types.runner import Died, NoInitOk
+from chaosctl.analysis.history.files import folder as layout
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.service import transport_of
-from chaosctl.history import folder as layout
-from chaosctl.history.event_types.runner import Died, NoInitOk
-from chaosctl.history.findings import VerdictDocument
-from chaosctl.history.measurements import RunMetrics
-from chaosctl.history.recorder import Recorder
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.run_info import describe_run
 from chaosctl.runner.source import source_digest
 from chaosctl.runner.trust import trust
-from chaosctl.text import printable
+from chaosctl.support.error_messages import cannot_write, converting_errors
+from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
+from chaosctl.support.text import printable
 
 MAX_STDERR_LINES = 5
 """Lines of a failed node's stderr that a run error quotes."""

@@ -5,13 +5,13 @@ They are stored in run.json, so that a run can be checked again later.
 
 from msgspec.structs import asdict
 
-from chaosctl.events import Event
-from chaosctl.history.recording import RunInfo
+from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.node import vocabulary
+from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Options
 from chaosctl.runner.plan import Plan, workload_kind
-from chaosctl.units import to_ns
+from chaosctl.support.units import to_ns
 
 
 def describe_run(plan: Plan, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> RunInfo:

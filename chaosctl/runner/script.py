@@ -9,14 +9,14 @@ from functools import partial
 
 import msgspec
 
+from chaosctl.analysis.history.records import EventRow
 from chaosctl.experiment.model import ScriptStep
 from chaosctl.faults.control import Control
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.triggers import Trigger
-from chaosctl.history.records import EventRow
-from chaosctl.network.labelled import LabelledMessage
-from chaosctl.units import to_ns
-from chaosctl.workloads.clients import Clients
-from chaosctl.workloads.workload import Workload
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.support.units import to_ns
 
 
 class Script:

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.history.findings import VerdictDocument
-from chaosctl.history.measurements import RunMetrics
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.recording import Recording
-from chaosctl.metrics import measure_all
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.analysis.verdict.liveness import time_needed_s
 from chaosctl.runner.hosting import host_simulation_in_memory
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.runner.run import conduct, run_in_simulation
-from chaosctl.verdict.decide import judge
-from chaosctl.verdict.liveness import time_needed_s
 
 MAX_EXTENSIONS = 3
 """How often a suspected run is extended. A system that is still recovering may need more than one extension."""

@@ -18,20 +18,20 @@ from typing import Literal
 import msgspec
 import trio
 
-from chaosctl.backends.launch import create_server, is_serving
-from chaosctl.backends.redis_server import DURABILITY_PROMISES
-from chaosctl.errors import RunError
-from chaosctl.history.event_types.runner import ServerExited, ServerKilled, ServerStarted
-from chaosctl.linux import small_disk
-from chaosctl.linux.users import copy_with_owners
+from chaosctl.analysis.history.event_types.runner import ServerExited, ServerKilled, ServerStarted
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, server_of
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runtimes.runtime import Launch, Runtime
-from chaosctl.systems.system import System
-from chaosctl.units import NS_PER_MS, NS_PER_S
+from chaosctl.runner.runtimes.runtime import Launch, Runtime
+from chaosctl.services.backends.launch import create_server, is_serving
+from chaosctl.services.backends.redis_server import DURABILITY_PROMISES
+from chaosctl.services.linux import small_disk
+from chaosctl.services.linux.users import copy_with_owners
+from chaosctl.services.servers.system import System
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 READY_TIMEOUT_S = 20.0
 POLL_S = 0.02

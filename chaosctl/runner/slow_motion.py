@@ -8,12 +8,12 @@ slowdown of 4, all timers of the runner and the nodes take four times as long, s
 from collections.abc import Callable
 from pathlib import Path
 
-from chaosctl.errors import ExitCode, require_linux
+from chaosctl.analysis.verdict.machine import slowdown_needed
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
-from chaosctl.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
-from chaosctl.verdict.machine import slowdown_needed
+from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
+from chaosctl.support.errors import ExitCode, require_linux
 
 
 def run_slow_enough(

@@ -23,15 +23,16 @@ from itertools import cycle
 import msgspec
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
+from chaosctl.analysis.history.records import UnservedOperation
+from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
 from chaosctl.experiment.application import application_plan
 from chaosctl.experiment.default_plan import DefaultPlan, default_plan
-from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.validation.faults import POWER_CUT
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.event_types.runner import NotTried, StepEnded
-from chaosctl.history.records import UnservedOperation
 from chaosctl.runner.application import Application
 from chaosctl.runner.clock import POLL_NS, RunClock
 from chaosctl.runner.journal import Journal
@@ -39,10 +40,9 @@ from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.units import NS_PER_MS, NS_PER_S, to_ns
-from chaosctl.verdict.steady_state import STEADY_WINDOW_NS
-from chaosctl.workloads.clients import Clients
-from chaosctl.workloads.workload import Invocation
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 PARALLEL_PROBES = 4
 """Probes that are sent at the same moment. More would overflow Python's listen queue, which holds 5."""

@@ -14,16 +14,16 @@ from typing import TypeVar
 
 import msgspec
 
+from chaosctl.analysis.history.event_types.runner import UnlabelledTraffic
+from chaosctl.analysis.history.records import MessageRow, MessageStatus
 from chaosctl.experiment.model import SystemTable, is_client
-from chaosctl.history.event_types.runner import UnlabelledTraffic
-from chaosctl.history.records import MessageRow, MessageStatus
-from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.link import MessageInTransit
-from chaosctl.network.network import RESET
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import RESET
 from chaosctl.runner.journal import Journal
-from chaosctl.traffic.decoder import Decoder
-from chaosctl.traffic.frame import Frame
-from chaosctl.traffic.ids import FollowedIds
+from chaosctl.services.traffic.decoder import Decoder
+from chaosctl.services.traffic.frame import Frame
+from chaosctl.services.traffic.ids import FollowedIds
 
 MAX_REMEMBERED = 1024
 """How many requests per run, exchanges per connection, and IDs per exchange are kept, to bound the memory."""

@@ -15,15 +15,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.history.records import Operation
-from chaosctl.network.labelled import LabelledMessage
+from chaosctl.analysis.history.records import Operation
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application import Application
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
-from chaosctl.units import NS_PER_MS, NS_PER_S
-from chaosctl.workloads.clients import BACKOFF_NS, Clients
-from chaosctl.workloads.workload import Invocation
+from chaosctl.runner.workloads.clients import BACKOFF_NS, Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 CLIENTS_NAME = "clients"
 """Takes the place of a service's name if a message comes from a client or goes to one."""

@@ -11,16 +11,16 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.event_types.runner import NotRecovered
+from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.event_types.runner import NotRecovered
-from chaosctl.history.records import UnservedOperation
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.trial_client import TrialClient
-from chaosctl.workloads.clients import BACKOFF_NS
-from chaosctl.workloads.workload import Invocation
+from chaosctl.runner.workloads.clients import BACKOFF_NS
+from chaosctl.runner.workloads.workload import Invocation
 
 RESTART_AFTER = "10ms"
 """How long a program stays down after a trial has killed it."""

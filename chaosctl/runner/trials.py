@@ -23,21 +23,21 @@ from dataclasses import dataclass
 import trio
 from msgspec.structs import replace
 
-from chaosctl.errors import RunError
+from chaosctl.analysis.history.event_types.runner import NotTried
+from chaosctl.analysis.history.trials import TrialEnded, TrialRecord
 from chaosctl.experiment.model import FaultTable
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.event_types.runner import NotTried
-from chaosctl.history.trials import TrialEnded, TrialRecord
-from chaosctl.network.labelled import LabelledMessage
 from chaosctl.runner.application import Application, contracts_of
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.trial_client import TrialClient
 from chaosctl.runner.trial_recovery import TrialRecovery
-from chaosctl.units import NS_PER_MS, to_ns
-from chaosctl.workloads.workload import Invocation
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 SAMPLE_COUNT = 3
 """Requests without a fault, per operation, and per outcome if it has several."""

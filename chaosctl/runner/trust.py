@@ -9,7 +9,7 @@ from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 
-from chaosctl.user_code import UserCode
+from chaosctl.support.user_code import UserCode
 
 
 def trust(code: UserCode) -> None:

@@ -21,21 +21,21 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.error_messages import cannot_read
-from chaosctl.errors import BadInput
-from chaosctl.experiment.dump import as_written, dump
+from chaosctl.analysis.history.files.findings import BaselineChange, BaselineComparison
+from chaosctl.analysis.history.files.folder import write_text
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.metrics import METRICS
+from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml_positions import KeyPath, path_text
+from chaosctl.experiment.toml.dump import as_written, dump
+from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import toml_text
-from chaosctl.history.findings import BaselineChange, BaselineComparison
-from chaosctl.history.folder import write_text
-from chaosctl.history.measurements import MetricKey
-from chaosctl.metrics import METRICS
-from chaosctl.metrics import load as load_metric
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
-from chaosctl.user_code import UserCode
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput
+from chaosctl.support.user_code import UserCode
 
 FORMAT_VERSION = 2
 

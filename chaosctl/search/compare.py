@@ -17,19 +17,19 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.errors import ExitCode, RunError
-from chaosctl.experiment.dump import dump
+from chaosctl.analysis.history.files.folder import create_run_folder, safe_name
+from chaosctl.analysis.history.files.measurements import MeasuredMetric
+from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
+from chaosctl.analysis.metrics.availability_windows import Window, availability_windows
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.folder import create_run_folder, safe_name
-from chaosctl.history.measurements import MeasuredMetric
-from chaosctl.history.search_documents import LabelPart, label_text
-from chaosctl.metrics.availability_windows import Window, availability_windows
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, flatten_metrics, plan_of
 from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
+from chaosctl.support.errors import ExitCode, RunError
 
 AVAILABILITY_WINDOWS = 80
 """How many equal periods a run is divided into, for the chart of its availability over time."""

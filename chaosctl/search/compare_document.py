@@ -13,10 +13,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean, median, median_high
 
-from chaosctl.errors import ExitCode
-from chaosctl.history.measurements import MetricKey
-from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
-from chaosctl.history.search_documents import (
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import (
     ColumnDifference,
     ColumnSummary,
     ColumnValue,
@@ -24,11 +22,13 @@ from chaosctl.history.search_documents import (
     CompareDocument,
     label_text,
 )
-from chaosctl.metrics import load, position_in_reports
+from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS
+from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.search.compare import AVAILABILITY_WINDOWS, Column, ColumnResult, Comparison
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
-from chaosctl.units import NS_PER_S
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.units import NS_PER_S
 
 SCHEMA_VERSION = 1
 

@@ -12,14 +12,14 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
-from chaosctl.errors import RunError, require_linux
-from chaosctl.experiment.dump import dump
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.runtimes.cpu_probe import choose_slowdown
 from chaosctl.runner.slow_motion import slowdown_to_repeat
-from chaosctl.runtimes.cpu_probe import choose_slowdown
 from chaosctl.search.compare import ColumnJob, ColumnResult, Comparison, FinishedJobs, RunJobs
 from chaosctl.search.seed_job import SeedJob, plan_of
+from chaosctl.support.errors import RunError, require_linux
 
 
 def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:

@@ -12,11 +12,11 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, Generic, TypeVar
 
-from chaosctl.error_messages import converting_errors
-from chaosctl.errors import BadInput
 from chaosctl.runner.source import source_digest
 from chaosctl.search.pool import JobFailure, JobRunner, Pool, core_count
-from chaosctl.user_code import files_read, using_files
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import BadInput
+from chaosctl.support.user_code import files_read, using_files
 
 JobT = TypeVar("JobT")
 ResultT = TypeVar("ResultT")

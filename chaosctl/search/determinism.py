@@ -15,14 +15,21 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.errors import RunError
-from chaosctl.history.folder import EVENTS_FILE, FAULTS_FILE, HISTORY_FILE, MESSAGES_FILE, METRICS_FILE, VERDICT_FILE
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.files.folder import (
+    EVENTS_FILE,
+    FAULTS_FILE,
+    HISTORY_FILE,
+    MESSAGES_FILE,
+    METRICS_FILE,
+    VERDICT_FILE,
+)
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node import seeds
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, plan_of
+from chaosctl.support.errors import RunError
 
 HASH_SEEDS = ("1", "2")
 """The PYTHONHASHSEED of each of the two pools."""

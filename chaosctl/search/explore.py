@@ -20,11 +20,10 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from chaosctl.errors import ExitCode
-from chaosctl.experiment.dump import dump
+from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.folder import safe_join, safe_name, write_text
-from chaosctl.history.search_documents import ExploreDocument
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.node.seeds import random_stream
 from chaosctl.search.pool import JobFailure, JobRunner
 from chaosctl.search.schedules import (
@@ -41,6 +40,7 @@ from chaosctl.search.schedules import (
     try_schedule,
     with_schedule,
 )
+from chaosctl.support.errors import ExitCode
 
 MAX_COUNTEREXAMPLE_FILES = 100
 

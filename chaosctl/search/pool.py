@@ -24,8 +24,8 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Any, Generic, Protocol, TypeVar
 
-from chaosctl.error_messages import converting_errors
-from chaosctl.errors import ChaosctlError, RunError
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import ChaosctlError, RunError
 
 JobT = TypeVar("JobT")
 

@@ -12,16 +12,16 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
+from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.service import INTERFACES
-from chaosctl.history.folder import EXPERIMENT_FILE
-from chaosctl.history.stored_run import StoredRun
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.trust import untrusted_files
-from chaosctl.systems.system import System
-from chaosctl.user_code import UserCode, is_user_file
+from chaosctl.services.servers.system import System
+from chaosctl.support.errors import BadInput
+from chaosctl.support.user_code import UserCode, is_user_file
 
 PLACEHOLDER_KIND = "recorded"
 """Takes the place of the user's file in `system.service.kind`."""

@@ -8,8 +8,8 @@ ones. If that is wrong, the result is not minimal, but it still fails.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment, ScriptStep, Table
+from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Range, duration_text, short_toml_text
 from chaosctl.faults.plan import fault_names
 

@@ -11,14 +11,21 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from chaosctl.catalogue import load_workload, pattern_of
-from chaosctl.errors import BadInput
-from chaosctl.history.folder import EVENTS_FILE, FAULTS_FILE, HISTORY_FILE, MESSAGES_FILE, METRICS_FILE, RUN_FILE
-from chaosctl.history.log_files import read_lines
-from chaosctl.history.stored_run import read_run
+from chaosctl.analysis.history.files.folder import (
+    EVENTS_FILE,
+    FAULTS_FILE,
+    HISTORY_FILE,
+    MESSAGES_FILE,
+    METRICS_FILE,
+    RUN_FILE,
+)
+from chaosctl.analysis.history.files.log_files import read_lines
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.runner.catalogue import load_workload, pattern_of
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.recorded import recorded_experiment
+from chaosctl.support.errors import BadInput
 
 COMPARED_FILES = (FAULTS_FILE, EVENTS_FILE, MESSAGES_FILE, HISTORY_FILE, METRICS_FILE)
 """The files that depend only on experiment, seed and code. If several diverge at the same time, the first one wins."""

@@ -19,21 +19,21 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
-from chaosctl.catalogue import catalogue, load_check, load_workload, pattern_of
-from chaosctl.errors import RunError
+from chaosctl.analysis.history.event_types.runner import PointReached, Ready
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
-from chaosctl.history.event_types.runner import PointReached, Ready
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import EventRow, MessageRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import Pattern
+from chaosctl.runner.catalogue import catalogue, load_check, load_workload, pattern_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
+from chaosctl.support.errors import RunError
 
 PointAction = Literal["crash", "crash-late", "stall"]
 MessageAction = Literal["drop", "duplicate", "delay", "duplicate-late"]

@@ -17,19 +17,19 @@ from sys import intern
 
 import msgspec
 
-from chaosctl.catalogue import load_workload, pattern_of
-from chaosctl.errors import RunError
-from chaosctl.history.measurements import MetricKey, RunMetrics
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import FaultRow
+from chaosctl.analysis.history.files.measurements import MetricKey, RunMetrics
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import FaultRow
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.runner.catalogue import load_workload, pattern_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.swarm import draw_experiment, load_cached
-from chaosctl.units import NS_PER_S
-from chaosctl.verdict.decide import judge
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_S
 
 RUN_ERROR_VERDICT = "broken"
 """The verdict of a seed whose run could not be carried out (`RunError`), for example because a node did not start."""

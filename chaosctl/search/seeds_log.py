@@ -11,10 +11,10 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.error_messages import cannot_write
-from chaosctl.history.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
 from chaosctl.runner.source import source_digest
 from chaosctl.search.seed_job import SeedResult
+from chaosctl.support.error_messages import cannot_write
 
 SEEDS_FILE = "seeds.jsonl"
 

@@ -13,20 +13,20 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from chaosctl.catalogue import catalogue, load_workload, pattern_of
-from chaosctl.errors import BadInput, RunError
-from chaosctl.experiment.dump import dump
+from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.search_documents import ShrinkDocument
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, ScriptStep
-from chaosctl.history.folder import safe_join, safe_name, write_text
-from chaosctl.history.recording import Recording
-from chaosctl.history.search_documents import ShrinkDocument
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.search.reduction import Reduction, ValueChange, with_script
 from chaosctl.search.single_messages import has_random_messages, with_constant_latency, with_single_messages
-from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.support.errors import BadInput, RunError
+from chaosctl.support.units import NS_PER_S, to_ns
 
 RUNS_PER_PROPOSAL = 3
 """Runs of a real system per proposal."""

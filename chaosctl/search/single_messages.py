@@ -18,13 +18,13 @@ from collections.abc import Iterator
 from itertools import product
 from typing import Any, TypeVar
 
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import MessageRow
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Constant, Experiment, FaultTable, LinkRule, Match, NetworkTable, is_client
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss, Reorder
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import MessageRow
-from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_FAULTS = 400
 """A file may have 500 faults. We keep the last ones, because a shortened run ends soon after its failure."""

@@ -17,17 +17,17 @@ from contextlib import suppress
 from functools import lru_cache
 from random import Random
 
-from chaosctl.catalogue import catalogue, pattern_of
-from chaosctl.errors import BadInput
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, When, means_clients
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import Range, toml_text
 from chaosctl.faults.link_faults import Delay, LinkFault
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.node.seeds import random_stream
 from chaosctl.node.vocabulary import message_types
+from chaosctl.runner.catalogue import catalogue, pattern_of
+from chaosctl.support.errors import BadInput
 
 FieldChanges = dict[str, object]
 """New values for the fields of a fault, by field name."""

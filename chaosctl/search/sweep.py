@@ -20,16 +20,16 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from chaosctl.errors import ExitCode, RunError
-from chaosctl.experiment.dump import dump
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
+from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.measurements import MetricKey
-from chaosctl.history.search_documents import SeedGroup, SweepDocument
-from chaosctl.metrics import load, position_in_reports
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.pool import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.seeds_log import SeedsLog
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
+from chaosctl.support.errors import ExitCode, RunError
 
 SCHEMA_VERSION = 1
 

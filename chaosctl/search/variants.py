@@ -16,10 +16,10 @@ from pathlib import Path
 
 import tomli
 
-from chaosctl.errors import BadInput
+from chaosctl.analysis.history.files.search_documents import LabelPart
 from chaosctl.experiment.model import SystemTable
 from chaosctl.experiment.values import toml_text
-from chaosctl.history.search_documents import LabelPart
+from chaosctl.support.errors import BadInput
 
 EXPECT_FAILURE = ('expect.verdict="fail"', "expect.violates=[]", "expect.thresholds=[]")
 """A broken variant is expected to fail some check, whatever the file expects of the correct system."""

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pymysql
 
-from chaosctl.backends.launch import create_server, is_serving
-from chaosctl.linux.users import current_user
+from chaosctl.services.backends.launch import create_server, is_serving
+from chaosctl.services.linux.users import current_user
 
 ADDRESS = "@:lost-commit"
 UNKNOWN_XID = 1397

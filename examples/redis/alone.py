@@ -2,7 +2,7 @@
 
 from redis import Redis
 
-from chaosctl.systems.system import System
+from chaosctl.services.servers.system import System
 
 
 class RedisAlone(System):

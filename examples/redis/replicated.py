@@ -8,7 +8,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.systems.system import Options, Refused, System
+from chaosctl.services.servers.system import Options, Refused, System
 
 CAS = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('set', KEYS[1], ARGV[2]) end"
 

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from chaosctl.backends.launch import create_server, is_serving, load_server
-from chaosctl.linux import programs
-from chaosctl.linux.process_tree import signal_tree
+from chaosctl.services.backends.launch import create_server, is_serving, load_server
+from chaosctl.services.linux import programs
+from chaosctl.services.linux.process_tree import signal_tree
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 

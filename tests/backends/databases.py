@@ -20,11 +20,11 @@ from pathlib import Path
 import msgspec
 import tomli
 
-from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import duration_text, parse_duration
 from chaosctl.node.pattern import DatabaseOptions, Options
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import catalogue, load_pattern
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")

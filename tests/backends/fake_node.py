@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import trio
 
-from chaosctl.node.events import EventReporter
 from chaosctl.node.host import NodeClock, Settings
 from chaosctl.node.points import PointTracker
+from chaosctl.node.reporter import EventReporter
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import MessageEncoder
 

@@ -3,7 +3,7 @@
 import subprocess
 from contextlib import contextmanager
 
-from chaosctl.backends.launch import create_server, is_serving
+from chaosctl.services.backends.launch import create_server, is_serving
 from tests.backends.conftest import need
 from tests.waiting import wait_until
 

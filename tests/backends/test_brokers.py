@@ -5,9 +5,9 @@ Each experiment states its expected verdict in its own file, so most tests only 
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput, ExitCode, MissingRequirement
 from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput, ExitCode, MissingRequirement
 from tests.backends.conftest import need
 from tests.conftest import fails_given_time, text_of
 

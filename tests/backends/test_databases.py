@@ -1,7 +1,7 @@
 """Tests of `databases.py`, the script behind `make databases`, which runs experiments slowed down on real servers."""
 
-from chaosctl.catalogue import catalogue
 from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
 from tests.backends import databases
 
 CASE = databases.Case("two-phase-commit/partition", backend="embedded")

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from chaosctl.backends.connection import ConnectionLost
-from chaosctl.backends.redis import REDELIVER_MS, RedisStreams
+from chaosctl.services.backends.connection import ConnectionLost
+from chaosctl.services.backends.redis import REDELIVER_MS, RedisStreams
 from tests.backends.redis_process import running_redis
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]

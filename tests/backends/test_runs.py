@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.errors import ExitCode, MissingRequirement
+from chaosctl.support.errors import ExitCode, MissingRequirement
 from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS
 from tests.waiting import wait_until

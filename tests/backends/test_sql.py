@@ -14,12 +14,12 @@ from functools import partial
 import pytest
 import trio
 
-from chaosctl.backends.connection import ServerLink
-from chaosctl.backends.dialect import load_dialect
-from chaosctl.backends.postgresql_server import MAX_PREPARED_TRANSACTIONS
-from chaosctl.backends.sql import SqlDatabase
 from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout
+from chaosctl.services.backends.connection import ServerLink
+from chaosctl.services.backends.dialect import load_dialect
+from chaosctl.services.backends.postgresql_server import MAX_PREPARED_TRANSACTIONS
+from chaosctl.services.backends.sql import SqlDatabase
 from tests.backends.fake_node import NODE_ID, Disk, FakeIncarnation, running_node
 from tests.conftest import HANG_TIMEOUT_S
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pytest
 import trio
 
-from chaosctl.backends.stream_store import OUTBOX_TABLE, StreamStore
+from chaosctl.services.backends.stream_store import OUTBOX_TABLE, StreamStore
 from tests.backends.fake_node import NODE_ID, Disk, FakeIncarnation, running_node
 from tests.backends.redis_process import running_redis
 from tests.conftest import HANG_TIMEOUT_S

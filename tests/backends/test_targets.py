@@ -6,7 +6,7 @@ servers.
 
 import pytest
 
-from chaosctl.errors import BadInput
+from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
 
 EXPERIMENT = """

@@ -28,10 +28,10 @@ from collections import Counter
 
 import msgspec
 
-from chaosctl.history.recording import Recording, RunInfo
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
-from chaosctl.verdict.decide import judge_check
-from chaosctl.verdict.result import CheckResult
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.result import CheckResult
 
 MS = 1_000_000
 """A millisecond in nanoseconds, the unit of all rows."""

@@ -7,7 +7,7 @@ linearizable by chance.
 
 from random import Random
 
-from chaosctl.checkers.linearizability.models import (
+from chaosctl.analysis.checks.linearizability.models import (
     IMPOSSIBLE,
     KeyValue,
     Log,
@@ -20,7 +20,7 @@ from chaosctl.checkers.linearizability.models import (
     Register,
     Set,
 )
-from chaosctl.checkers.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.plan import Step
 
 DrawnOperation = tuple[str, object]
 """The name of an operation, and its argument or answer."""

@@ -6,7 +6,7 @@ one (Chandra and Toueg, 1996). Times are in ms.
 
 import pytest
 
-from chaosctl.checkers import load_check
+from chaosctl.analysis.checks import load_check
 from tests.metrics.run_builder import RunBuilder
 
 CRASH_MS = 2000

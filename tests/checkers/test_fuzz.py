@@ -15,15 +15,20 @@ from types import ModuleType
 
 import pytest
 
-from chaosctl.checkers.linearizability import impossible_reads, zones
-from chaosctl.checkers.linearizability import plan as linearizable_plan
-from chaosctl.checkers.linearizability import search as linearizable_search
-from chaosctl.checkers.linearizability.impossible_reads import find_impossible_read
-from chaosctl.checkers.linearizability.models import IMPOSSIBLE, Model, Register
-from chaosctl.checkers.linearizability.plan import Step
-from chaosctl.checkers.linearizability.search import decide_linearizability, search, search_plan
-from chaosctl.checkers.linearizability.shrink import linearization_of, prefix_until, shortest_invalid_prefix, shrink
-from chaosctl.checkers.linearizability.zones import find_zone_conflict
+from chaosctl.analysis.checks.linearizability import impossible_reads, zones
+from chaosctl.analysis.checks.linearizability import plan as linearizable_plan
+from chaosctl.analysis.checks.linearizability import search as linearizable_search
+from chaosctl.analysis.checks.linearizability.impossible_reads import find_impossible_read
+from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
+from chaosctl.analysis.checks.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.search import decide_linearizability, search, search_plan
+from chaosctl.analysis.checks.linearizability.shrink import (
+    linearization_of,
+    prefix_until,
+    shortest_invalid_prefix,
+    shrink,
+)
+from chaosctl.analysis.checks.linearizability.zones import find_zone_conflict
 from tests.checkers.small_histories import GENERATORS, describe, is_linearizable, model_of, random_steps
 
 HISTORY_COUNT = int(os.environ.get("CHAOSCTL_FUZZ", "2000"))

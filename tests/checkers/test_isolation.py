@@ -2,7 +2,7 @@
 
 `txn_stores.py` has the stores, and its `parse_history` explains the notation. In "0: +x1; 1: x[]", process 0
 appends 1 to list x, and then process 1 reads x as empty. Anomalies have Adya's names, such as G1c:
-`chaosctl/checkers/isolation/anomalies.py` defines them.
+`chaosctl/analysis/checks/isolation/anomalies.py` defines them.
 """
 
 from collections import Counter
@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.checkers.isolation.anomalies import LEVELS, MEANINGS, SUFFIXES
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import Operation
-from chaosctl.verdict.decide import judge_check
-from chaosctl.verdict.result import CheckResult
+from chaosctl.analysis.checks.isolation.anomalies import LEVELS, MEANINGS, SUFFIXES
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.result import CheckResult
 from tests.checkers.planted import PLANTED_ANOMALIES
 from tests.checkers.txn_stores import ReadCommittedStore, SerialStore, SnapshotStore, parse_history, random_history
 

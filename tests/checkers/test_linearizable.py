@@ -17,15 +17,15 @@ from random import Random
 
 import pytest
 
-from chaosctl.checkers.linearizability import linearizable
-from chaosctl.checkers.linearizability import search as linearizable_search
-from chaosctl.checkers.linearizability.linearizable import judge_objects
-from chaosctl.checkers.linearizability.models import Queue, Register
-from chaosctl.checkers.linearizability.search import search
-from chaosctl.checkers.steps import steps_of
-from chaosctl.history.calls import calls_of
-from chaosctl.history.importing import import_history
-from chaosctl.verdict.decide import judge_check
+from chaosctl.analysis.checks.consistency.steps import steps_of
+from chaosctl.analysis.checks.linearizability import linearizable
+from chaosctl.analysis.checks.linearizability import search as linearizable_search
+from chaosctl.analysis.checks.linearizability.linearizable import judge_objects
+from chaosctl.analysis.checks.linearizability.models import Queue, Register
+from chaosctl.analysis.checks.linearizability.search import search
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.importing.formats import import_history
+from chaosctl.analysis.verdict.decide import judge_check
 from tests.checkers.recording_builder import RecordingBuilder
 
 

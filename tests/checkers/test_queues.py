@@ -5,7 +5,7 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
+from chaosctl.analysis.verdict.decide import judge_check
 from tests.checkers.recording_builder import RecordingBuilder
 
 

@@ -9,9 +9,9 @@ recorded.
 
 import pytest
 
-from chaosctl.history.records import EventRow
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.node.messages import RUNNER
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.recording_builder import RecordingBuilder
 
 OPTIONS = {"accounts": 3, "balance": 100}

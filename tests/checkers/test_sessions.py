@@ -10,9 +10,9 @@ from random import Random
 
 import pytest
 
-from chaosctl.checkers.linearizability.models import IMPOSSIBLE
-from chaosctl.checkers.values import hashable
-from chaosctl.verdict.decide import judge_check
+from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE
+from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.verdict.decide import judge_check
 from tests.checkers.recording_builder import RecordingBuilder
 from tests.checkers.small_histories import model_of, random_steps
 
@@ -109,7 +109,7 @@ def test_evidence_shows_the_stuck_operations():
 
 
 def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
-    monkeypatch.setattr("chaosctl.checkers.sequential.MAX_CONFIGURATIONS", 5)
+    monkeypatch.setattr("chaosctl.analysis.checks.consistency.sequential.MAX_CONFIGURATIONS", 5)
     six_writes = "; ".join(f"{name} x={number}" for number, name in enumerate("ABCDEF"))
     assert parse_sessions(f"{six_writes}; G x? 1; G x? 2; G x? 1").check("sequential").valid == "unknown"
 

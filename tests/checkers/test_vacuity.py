@@ -10,9 +10,9 @@ recorded.
 
 import pytest
 
-from chaosctl.history.records import EventRow, MessageRow
-from chaosctl.verdict.coverage import coverage_gaps
-from chaosctl.verdict.needs import check_needs
+from chaosctl.analysis.history.records import EventRow, MessageRow
+from chaosctl.analysis.verdict.coverage import coverage_gaps
+from chaosctl.analysis.verdict.needs import check_needs
 from tests.checkers.recording_builder import MS, RecordingBuilder
 
 FAULT_START_MS = 1000

@@ -8,11 +8,11 @@ explain is unknown.
 import msgspec
 import pytest
 
-from chaosctl import checkers
+from chaosctl.analysis import checks
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable, Threshold
-from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
-from chaosctl.verdict.decide import judge
-from chaosctl.verdict.result import Verdict
 from tests.checkers.recording_builder import END_MS, MS, RecordingBuilder
 
 ONE_LEADER = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted term=1 candidate=n1"
@@ -178,12 +178,12 @@ def test_the_json_verdict_includes_evidence():
     assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
 
-@pytest.mark.parametrize("name", list(checkers.CHECKS))
+@pytest.mark.parametrize("name", list(checks.CHECKS))
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
     result = _judge(RecordingBuilder(), checks=[name])
     assert result.checks[name].valid == Verdict.UNKNOWN
     assert "does not fit" not in result.checks[name].why
-    assert type(checkers.load_check(name)).__doc__
+    assert type(checks.load_check(name)).__doc__
 
 
 # A busy machine.

@@ -15,9 +15,9 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from chaosctl.history.importing import imported_run_info
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import Operation
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.importing.formats import imported_run_info
 
 KEYS = 5
 MAX_WRITES_PER_KEY = 16

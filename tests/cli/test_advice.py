@@ -21,16 +21,16 @@ COMMAND_IN_TEXT = re.compile(rf"chaosctl ({'|'.join(COMMANDS)})\b")
 COMMAND_FILES = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry in COMMANDS.items()}
 PRINTED_BY = COMMAND_FILES | {
     "cli/histories.py": "check",
-    "cli/history_inference.py": "check",
-    "cli/data_types.py": "check",
-    "experiment/diagnostics.py": "run validate sweep explore compare",
-    "experiment/overrides.py": "run validate sweep explore compare",
+    "analysis/importing/inference.py": "check",
+    "analysis/importing/data_types.py": "check",
+    "experiment/toml/diagnostics.py": "run validate sweep explore compare",
+    "experiment/toml/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",
     "experiment/nemesis.py": "test",
-    "reports/baseline_text.py": "run report sweep",
-    "reports/compare_text.py": "compare",
-    "reports/explore_text.py": "explore",
-    "reports/sweep_text.py": "sweep",
+    "reports/searches/baseline_text.py": "run report sweep",
+    "reports/searches/compare_text.py": "compare",
+    "reports/searches/explore_text.py": "explore",
+    "reports/searches/sweep_text.py": "sweep",
     "search/application/": "explore",
     "search/dask_pool.py": "sweep explore compare",
     "search/variants.py": "compare",
@@ -38,11 +38,8 @@ PRINTED_BY = COMMAND_FILES | {
 """The commands that print the messages of a file or folder. Any command may print the others."""
 
 FILES_WITH_FOREIGN_OPTIONS = (
-    "adapter/",
-    "backends/",
     "experiment/examples.py",
-    "linux/",
-    "systems/",
+    "services/",
     "pytest_plugin.py",
 )
 """Their options belong to servers, example services, Docker and pytest."""
@@ -88,7 +85,7 @@ def find_advised_options(file):
 
 
 def test_the_search_finds_known_advice():
-    assert ("--slowdown", "run") in find_advised_options("verdict/machine.py")
+    assert ("--slowdown", "run") in find_advised_options("analysis/verdict/machine.py")
 
 
 def test_every_advised_option_exists():

@@ -16,7 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
+from chaosctl.support.errors import BadInput
 
 PASS, FAIL, BAD_INPUT, UNKNOWN = 0, 1, 2, 4
 """The documented exit codes."""
@@ -345,7 +345,7 @@ def test_appends_extend_a_preexisting_list(check, level):
 
 
 def test_set_check_takes_over_if_linearizable_gives_up(check, monkeypatch):
-    monkeypatch.setattr("chaosctl.checkers.linearizability.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
+    monkeypatch.setattr("chaosctl.analysis.checks.linearizability.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
     code, output = check(json_history("0 add 1", "0 add 2", "1 read null = [1]"))
     assert (code, output.split()[0]) == (FAIL, "UNKNOWN")
     assert "FAIL    set-full: 1 of 2 elements" in output

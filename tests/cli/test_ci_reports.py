@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import ExitCode
+from chaosctl.support.errors import ExitCode
 
 PASSING_EXPERIMENT = """
 name = "good"

@@ -16,11 +16,11 @@ import pytest
 from typer.main import get_command
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
+from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
-from chaosctl.history.search_documents import label_text
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.variants import list_variants
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL

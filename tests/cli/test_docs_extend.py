@@ -19,10 +19,10 @@ import trio
 from typer.testing import CliRunner
 
 import chaosctl
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.dask_pool import DaskPool
 from chaosctl.search.seed_job import SeedJob, run_seed
 
@@ -140,7 +140,7 @@ def test_check_example_sees_an_edit_of_an_imported_file(repository):
         ("\ndef (", r"ids.py:2:1: SyntaxError"),
         ("\n\nimport no_such_module", r"ids.py:3:1: ModuleNotFoundError"),
         ("raise SystemExit(0)", r"ids.py:1:1: SystemExit"),
-        ("from chaosctl.patterns.raft import RAFT", "must have one Pattern"),
+        ("from chaosctl.patterns.consensus.raft import RAFT", "must have one Pattern"),
         (BUGGY_IDS.replace('checks=("unique-ids"', 'checks=("uniqe-ids"'), 'Did you mean "unique-ids"'),
     ],
     ids=["syntax", "import", "exit", "no pattern", "unknown check"],

@@ -9,10 +9,10 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.listing import list_
-from chaosctl.errors import ExitCode
 from chaosctl.experiment import library
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import ExitCode
 
 TERMINAL_WIDTH = 80
 TERMINAL_HEIGHT = 24

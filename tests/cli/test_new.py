@@ -6,11 +6,11 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.cli.new import new
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 
 
 @pytest.fixture

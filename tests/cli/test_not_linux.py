@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.errors import ExitCode
+from chaosctl.support.errors import ExitCode
 from tests.runs.whole_program import Program
 
 pytestmark = pytest.mark.processes

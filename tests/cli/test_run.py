@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.history.folder import LAST_COMMAND_FILE
+from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.whole_program import Program, echo_experiment
 

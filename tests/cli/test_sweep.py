@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput, ExitCode
+from chaosctl.support.errors import BadInput, ExitCode
 from tests.conftest import EXPERIMENTS, HANG_TIMEOUT_S
 from tests.waiting import wait_until
 

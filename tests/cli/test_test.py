@@ -11,13 +11,13 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue, load_workload
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import WORKLOADS
-from chaosctl.history.stored_run import read_run
+from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.runner.plan import make_plan
+from chaosctl.support.errors import BadInput
 from tests.conftest import fails_given_time
 
 REPLY_BY_WORKLOAD = {

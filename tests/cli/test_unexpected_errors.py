@@ -17,13 +17,13 @@ import trio
 
 from chaosctl import __main__ as entry_point
 from chaosctl import cli
-from chaosctl.error_messages import converting_errors
-from chaosctl.errors import BadInput, ExitCode, RunError
 from chaosctl.node.messages import RUNNER
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import BadInput, ExitCode, RunError
 from tests.conftest import SHORT_PAXOS
 from tests.logs import read_log, write_log
 
-BUGGY_TAKEOVER = """from chaosctl.patterns.split_brain import Account
+BUGGY_TAKEOVER = """from chaosctl.patterns.applications.split_brain import Account
 
 
 async def take_over(account, term):

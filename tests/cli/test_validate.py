@@ -9,7 +9,7 @@ import typer
 from typer.testing import CliRunner
 
 from chaosctl.cli.validate import validate
-from chaosctl.errors import ExitCode
+from chaosctl.support.errors import ExitCode
 
 VALID_EXPERIMENT = """\
 name = "good"
@@ -94,11 +94,11 @@ def test_json_has_one_object_per_experiment(run_validate):
 def test_validation_imports_only_what_it_needs():
     code = """
 import sys
-from chaosctl.catalogue import catalogue
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.experiment.load import load_file
 load_file("good.toml", catalogue())
 from chaosctl.patterns import PATTERNS
-others = {place.partition(":")[0] for place in PATTERNS.values()} - {"chaosctl.patterns.raft"}
+others = {place.partition(":")[0] for place in PATTERNS.values()} - {"chaosctl.patterns.consensus.raft"}
 print([name for name in sys.modules if name.partition(".")[0] in ("trio", "rich", "typer")])
 print(sorted(others & sys.modules.keys()))
 """

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.adapter.servers import SERVERS
+from chaosctl.services.adapter.servers import SERVERS
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands
 from tests.conftest import IS_FULL
 

@@ -8,8 +8,8 @@ import tomllib
 
 import pytest
 
-from chaosctl.backends import BACKEND_SERVERS
 from chaosctl.experiment import library
+from chaosctl.services.backends import BACKEND_SERVERS
 from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS, IS_FULL, text_of
 

@@ -16,7 +16,7 @@ from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Duration as Seconds
 from chaosctl.node.pattern import Options, Pattern
 from chaosctl.node.role import Role
-from chaosctl.workloads.workload import Options as WorkloadOptions
+from chaosctl.runner.workloads.workload import Options as WorkloadOptions
 
 MINIMAL_EXPERIMENT = """\
 name = "x"

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.adapter.servers import SERVERS
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.plans import load_plan
-from chaosctl.errors import BadInput
 from chaosctl.experiment.application import SERVER_PORTS
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import select_checks
+from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.support.errors import BadInput
 
 ROOT = Path(__file__).parents[2]
 SHOP = ROOT / "examples/shop/outbox.toml"
@@ -120,7 +120,7 @@ def test_a_value_of_the_wrong_type_causes_no_traceback(value):
 
 
 def test_a_missing_server_names_its_package(monkeypatch):
-    monkeypatch.setattr("chaosctl.systems.system.find_program", lambda _name: "")
+    monkeypatch.setattr("chaosctl.services.servers.system.find_program", lambda _name: "")
     with pytest.raises(BadInput, match="apt-get install postgresql"):
         load_plan(SHOP, seed=1, overrides=[], simulate=False)
 

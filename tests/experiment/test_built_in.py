@@ -4,10 +4,10 @@ from posixpath import dirname
 
 import pytest
 
-from chaosctl.catalogue import catalogue
 from chaosctl.experiment import library
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 
 MIN_DESCRIPTION_CHARS = 20
 

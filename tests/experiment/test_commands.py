@@ -2,9 +2,9 @@
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 
 OWN_NODES = """
 name = "x"

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import MAX_DURATION_S, duration_text, parse_duration, toml_assignments
 from tests.experiment.conftest import MINIMAL_EXPERIMENT
 

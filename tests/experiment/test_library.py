@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment import library
+from chaosctl.support.errors import BadInput
 
 
 @pytest.fixture(autouse=True)

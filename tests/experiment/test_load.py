@@ -8,13 +8,13 @@ import tomli
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.catalogue import catalogue as real_catalogue
-from chaosctl.errors import BadInput
-from chaosctl.experiment.diagnostics import MAX_DIAGNOSTICS
 from chaosctl.experiment.load import load, load_file
-from chaosctl.experiment.toml import MAX_FILE_BYTES
-from chaosctl.experiment.toml_positions import locate, path_text
+from chaosctl.experiment.toml.diagnostics import MAX_DIAGNOSTICS
+from chaosctl.experiment.toml.parsing import MAX_FILE_BYTES
+from chaosctl.experiment.toml.positions import locate, path_text
 from chaosctl.experiment.values import toml_assignments, toml_text
+from chaosctl.runner.catalogue import catalogue as real_catalogue
+from chaosctl.support.errors import BadInput
 from tests.experiment.conftest import MINIMAL_EXPERIMENT
 
 MAX_FAULTS = 500

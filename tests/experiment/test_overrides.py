@@ -5,8 +5,8 @@ The fixture `catalogue`, in `conftest.py`, has toy patterns and faults.
 
 import pytest
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
+from chaosctl.support.errors import BadInput
 
 ONE_CRASH = """\
 name = "x"

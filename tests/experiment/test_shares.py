@@ -4,11 +4,11 @@ import jsonschema
 import pytest
 import tomli
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.schema import schema
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.experiment.toml.schema import schema
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 
 PATTERN = """
 name = "shares"

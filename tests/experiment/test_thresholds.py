@@ -2,10 +2,10 @@
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import toml_text
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 
 RAFT = """name = "x"
 duration = "2s"

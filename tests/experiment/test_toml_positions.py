@@ -8,7 +8,7 @@ import tomli
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.experiment.toml_positions import locate
+from chaosctl.experiment.toml.positions import locate
 from chaosctl.experiment.values import toml_key, toml_text
 
 TRICKY_TOML = '''

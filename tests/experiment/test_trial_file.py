@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 
 SHOP = Path(__file__).resolve().parents[2] / "examples/shop/dual-write.toml"
 

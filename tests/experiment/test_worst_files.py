@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
+from chaosctl.support.errors import BadInput
 
 INVALID_FILES = Path(__file__).parent / "worst"
 

@@ -17,16 +17,16 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.catalogue import load_fault
+from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.experiment.model import Constant, FaultTable, NetworkTable
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import Delivery, Network
 from chaosctl.faults.schedule import Schedule
-from chaosctl.history.records import EventRow, FaultRow
-from chaosctl.network.effect import Effect
-from chaosctl.network.link import MessageInTransit
-from chaosctl.network.network import Delivery, Network
 from chaosctl.node import messages
 from chaosctl.node.host import ArmedPoint
-from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.runner.catalogue import load_fault
+from chaosctl.support.units import NS_PER_S, to_ns
 
 MESSAGE_BYTES = 100
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from chaosctl.catalogue import load_fault
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults import FAULTS
+from chaosctl.runner.catalogue import load_fault
 from tests.faults.fake_run import load_table
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from chaosctl.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 LATENCY_NS = NS_PER_MS  # Of each link in a FakeRun.

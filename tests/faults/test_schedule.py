@@ -9,7 +9,7 @@ from itertools import pairwise
 import msgspec
 import pytest
 
-from chaosctl.history.records import FaultRow
+from chaosctl.analysis.history.records import FaultRow
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 PAUSE = {"kind": "pause", "target": "n1"}

@@ -9,16 +9,16 @@ import pkgutil
 import msgspec
 import pytest
 
-from chaosctl.catalogue import load_pattern
-from chaosctl.events import Event
-from chaosctl.history import event_types
-from chaosctl.history.event_types import MalformedEventError, RecordedEvent
-from chaosctl.history.event_types.elections import BecameLeader, LeaderClaim, LeaseRenewed, Voted
-from chaosctl.history.event_types.transactions import Committed
-from chaosctl.history.events import events_of
-from chaosctl.metrics import measure_all
+from chaosctl.analysis.history import event_types
+from chaosctl.analysis.history.event_types import MalformedEventError, RecordedEvent
+from chaosctl.analysis.history.event_types.elections import BecameLeader, LeaderClaim, LeaseRenewed, Voted
+from chaosctl.analysis.history.event_types.transactions import Committed
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.metrics import measure_all
 from chaosctl.node.calls import AnsweredEarly
+from chaosctl.node.event import Event
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import load_pattern
 from tests.checkers.recording_builder import RecordingBuilder
 
 

@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from chaosctl.errors import RunError
-from chaosctl.history import folder
+from chaosctl.analysis.history.files import folder
+from chaosctl.support.errors import RunError
 
 SEED = 7
 STARTED = "2026-07-01T12:00:00Z"

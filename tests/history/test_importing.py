@@ -9,9 +9,9 @@ import gzip
 
 import pytest
 
-from chaosctl.errors import BadInput
-from chaosctl.history.history_builder import MAX_DIAGNOSTICS
-from chaosctl.history.importing import import_history
+from chaosctl.analysis.importing.formats import import_history
+from chaosctl.analysis.importing.history_builder import MAX_DIAGNOSTICS
+from chaosctl.support.errors import BadInput
 
 EDN = """{:process 0, :type :invoke, :f :write, :value 1, :time 5}
 {:process 1, :type :invoke, :f :read, :value nil, :time 7} ; a comment
@@ -107,7 +107,7 @@ def test_damaged_gzip_data_is_bad_input(import_text):
 
 
 def test_a_compressed_history_is_never_cut_short(import_text, monkeypatch):
-    monkeypatch.setattr("chaosctl.history.importing.MAX_DECOMPRESSED_BYTES", len(EDN))
+    monkeypatch.setattr("chaosctl.analysis.importing.formats.MAX_DECOMPRESSED_BYTES", len(EDN))
     with pytest.raises(BadInput, match="too large"):
         import_text(gzip.compress(2 * EDN.encode()))
 

@@ -10,14 +10,14 @@ import tracemalloc
 import msgspec
 import pytest
 
-from chaosctl.errors import BadInput
-from chaosctl.history.event_index import ROWS_PER_BLOCK
-from chaosctl.history.events import node_events, was_emitted
-from chaosctl.history.folder import MESSAGES_FILE
-from chaosctl.history.log_files import is_torn
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import EventRow, MessageRow
-from chaosctl.history.stored_run import read_recording
+from chaosctl.analysis.history.event_index import ROWS_PER_BLOCK
+from chaosctl.analysis.history.events import node_events, was_emitted
+from chaosctl.analysis.history.files.folder import MESSAGES_FILE
+from chaosctl.analysis.history.files.log_files import is_torn
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.files.stored_run import read_recording
+from chaosctl.analysis.history.records import EventRow, MessageRow
+from chaosctl.support.errors import BadInput
 from tests.checkers.recording_builder import make_run_info
 
 BOMB_BYTES = 2_000_000

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.history.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 
 ABORTS = [
     MeasuredValue(value=0.1, extra={"type": "timeout"}),

@@ -8,12 +8,12 @@ import os
 import msgspec
 import pytest
 
-from chaosctl.errors import BadInput
-from chaosctl.history import folder
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import EventRow, MessageRow, Operation
-from chaosctl.history.run_lookup import find_runs
-from chaosctl.history.stored_run import read_run
+from chaosctl.analysis.history.files import folder
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.files.run_lookup import find_runs
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.support.errors import BadInput
 from tests.checkers.recording_builder import make_run_info
 from tests.logs import read_log, write_log
 

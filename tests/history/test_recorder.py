@@ -10,11 +10,11 @@ from functools import partial
 import msgspec
 import pytest
 
-from chaosctl.errors import RunError
-from chaosctl.history import recorder as recorder_module
-from chaosctl.history.recorder import ROWS_PER_BATCH, Recorder, RowsFile
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
-from chaosctl.history.seen_events import MAX_REMEMBERED_IDS, SeenEvents
+from chaosctl.analysis.history.files import recorder as recorder_module
+from chaosctl.analysis.history.files.recorder import ROWS_PER_BATCH, Recorder, RowsFile
+from chaosctl.analysis.history.files.seen_events import MAX_REMEMBERED_IDS, SeenEvents
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.support.errors import RunError
 from tests.checkers.recording_builder import make_run_info
 from tests.logs import read_log
 

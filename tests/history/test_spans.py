@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from chaosctl.history.spans import intersect_spans
+from chaosctl.analysis.history.spans import intersect_spans
 
 # Neighbours in a sorted list of times. Such spans may touch or be empty.
 SPANS = st.lists(st.integers(0, 20)).map(sorted).map(lambda times: list(zip(times[::2], times[1::2], strict=False)))

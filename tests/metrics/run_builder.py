@@ -11,10 +11,10 @@ effect) or "info" (it may have had one). Metrics have values for the phases "bef
 
 from typing import Self
 
-from chaosctl.history.measurements import MeasuredValue, RunMetrics
-from chaosctl.history.recording import Recording, RunInfo
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
-from chaosctl.metrics import measure_all
+from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetrics
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.metrics import measure_all
 
 MS = 1_000_000
 """A millisecond in nanoseconds, the unit of all rows."""

@@ -6,9 +6,9 @@ last one has ended. Times are in ms.
 
 import pytest
 
-from chaosctl.history.calls import workload_calls
-from chaosctl.metrics.availability_windows import availability_windows
-from chaosctl.units import NS_PER_S
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.metrics.availability_windows import availability_windows
+from chaosctl.support.units import NS_PER_S
 from tests.metrics.run_builder import END_MS, RunBuilder
 
 DURATION_NS = 4 * NS_PER_S

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.metrics import METRICS, dimensions, load
+from chaosctl.analysis.metrics import METRICS, dimensions, load
 from tests.metrics.leaders import Election, with_leaders
 
 

@@ -16,10 +16,10 @@ from functools import cache
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from chaosctl.catalogue import catalogue, load_pattern
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import catalogue, load_pattern
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import SCHEDULES, Mutant, installed, without_broken_variant

@@ -24,10 +24,10 @@ from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 
-from chaosctl.catalogue import load_pattern
-from chaosctl.history.findings import VerdictDocument
+from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.node.pattern import Pattern
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import load_pattern
 from tests.conftest import EXPERIMENTS
 
 SCHEDULES = Path(__file__).parent / "schedules"

@@ -18,17 +18,17 @@ from dataclasses import dataclass
 from functools import cache
 from random import Random
 
-from chaosctl.catalogue import catalogue, load_pattern
-from chaosctl.errors import RunError
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import catalogue, load_pattern
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.schedules import ScheduleJob, faults_at, parse_once, try_schedule
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of, run_seed
+from chaosctl.support.errors import RunError
 from tests.conftest import EXPERIMENTS
 from tests.mutants.equivalent import EQUIVALENT
 from tests.mutants.hunt import SOAKS, aimed_schedules
@@ -54,7 +54,7 @@ class GeneratedMutant:
     def description(self) -> str:
         """The method and the change, without a line number. This is the key in EQUIVALENT."""
         before = source_of(self.module).encode()[self.change.start : self.change.end].decode()
-        function = f"{self.module.removeprefix('chaosctl.patterns.')}.{self.change.function}"
+        function = f"{self.module.split('.', 3)[3]}.{self.change.function}"
         return f"{function}: {_one_line(before)} -> {_one_line(self.change.text)}"
 
 

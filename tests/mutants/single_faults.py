@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaosctl.catalogue import catalogue
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.schedules import PlacedFault, ScheduleJob, ScheduleResult, faults_at, parse_once, try_schedule
 from tests.conftest import EXPERIMENTS

@@ -86,7 +86,7 @@ def test_vote_that_is_not_on_disk_is_noticed(all_mutants):
 @pytest.mark.conformance
 def test_unchanged_pattern_survives_every_stage():
     no_change = Change(operator="none", function="", start=0, end=0, text="")
-    mutant = GeneratedMutant("chaosctl.patterns.saga", ("saga",), no_change)
+    mutant = GeneratedMutant("chaosctl.patterns.transactions.saga", ("saga",), no_change)
     assert first_detection(MutationJob(mutant, seeds=1, schedules=2)) is None
 
 
@@ -95,14 +95,14 @@ def test_unchanged_pattern_survives_every_stage():
     [
         pytest.param(
             "leader-workers/checkpoint-ahead-of-disk",
-            "chaosctl.patterns.leader_workers.supervisor",
+            "chaosctl.patterns.applications.leader_workers.supervisor",
             "Replication.ship_checkpoints",
             "skip a sync",
             id="checkpoint is sent before it is on disk",
         ),
         pytest.param(
             "primary-backup/fail-back",
-            "chaosctl.patterns.primary_backup",
+            "chaosctl.patterns.replication.primary_backup",
             "Server.on_join",
             "negate a condition",
             id="old primary cannot join",

@@ -16,7 +16,7 @@ from chaosctl.experiment.model import (
     Pareto,
     Uniform,
 )
-from chaosctl.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 EXPONENTIAL = Exponential.model_validate({"mean": "4ms"})
 SLOW = Constant.model_validate({"mean": "100ms"})

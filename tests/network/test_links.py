@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from chaosctl.experiment.latency import sampler
 from chaosctl.experiment.model import Exponential
 from chaosctl.experiment.values import Range
-from chaosctl.network.effect import Effect
-from chaosctl.network.link import Link, MessageInTransit, arrival_times
-from chaosctl.units import NS_PER_S
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.link import Link, MessageInTransit, arrival_times
+from chaosctl.support.units import NS_PER_S
 
 MS = 1_000_000
 LATENCY = sampler(Exponential.model_validate({"mean": "2ms"}))

@@ -14,9 +14,9 @@ import pytest
 
 from chaosctl.experiment.latency import ConstantSampler
 from chaosctl.experiment.model import Constant, LinkRule, NetworkTable
-from chaosctl.network.effect import Effect
-from chaosctl.network.link import MessageInTransit
-from chaosctl.network.network import Network
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import Network
 
 MS = 1_000_000
 ROLES = {"acceptor": ("n2", "n3")}

@@ -23,7 +23,7 @@ from chaosctl.node.host import Settings
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
-from chaosctl.units import to_ns
+from chaosctl.support.units import to_ns
 
 MAX_TEST_S = 3600
 """A limit in virtual seconds, so a test that hangs fails at once."""

@@ -8,8 +8,8 @@ from contextvars import ContextVar
 import pytest
 import trio
 
-from chaosctl.node.events import MIN_DROPS_TO_REPORT
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.reporter import MIN_DROPS_TO_REPORT
 from chaosctl.node.role import LockTimeout, Role
 from tests.node.fake_host import Probe, in_virtual_time
 

@@ -9,7 +9,7 @@ import pytest
 import trio
 from msgspec import UNSET, UnsetType
 
-from chaosctl.events import Event
+from chaosctl.node.event import Event
 from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time

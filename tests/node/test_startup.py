@@ -6,7 +6,6 @@
 import pytest
 import trio
 
-from chaosctl.errors import BadInput
 from chaosctl.node.handlers import handler_table
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import ErrorCode, Message
@@ -14,6 +13,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import Options
 from chaosctl.node.role import Role
 from chaosctl.node.workers import MAX_EARLY_MESSAGES
+from chaosctl.support.errors import BadInput
 from tests.node.fake_host import FakeHost, Probe, in_virtual_time, make_pattern
 
 pytestmark = in_virtual_time

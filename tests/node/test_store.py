@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from chaosctl.node.role import Role
-from chaosctl.units import to_ns
+from chaosctl.support.units import to_ns
 from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time

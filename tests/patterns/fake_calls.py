@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.events import Event
+from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.role import MessageT
 

@@ -8,7 +8,7 @@ A *point*, such as `n1/orchestrator.decision:pre`, is the moment before (`pre`) 
 import json
 from typing import Any
 
-from chaosctl.history.records import MessageRow
+from chaosctl.analysis.history.records import MessageRow
 from tests.conftest import Run
 
 Table = dict[str, Any]

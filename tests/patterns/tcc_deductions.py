@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from chaosctl.patterns import accounts
-from chaosctl.patterns.tcc import TCC, ResourceManager
+from chaosctl.patterns.transactions import accounts
+from chaosctl.patterns.transactions.tcc import TCC, ResourceManager
 
 
 class Deductions:

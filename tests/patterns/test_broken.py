@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.catalogue import load_pattern
-from chaosctl.checkers import CHECKS
+from chaosctl.analysis.checks import CHECKS
 from chaosctl.node.role import Role
 from chaosctl.patterns import PATTERNS
+from chaosctl.runner.catalogue import load_pattern
 from tests.conftest import EXPERIMENTS, text_of
 
 VARIANTS = [(pattern, name) for pattern in PATTERNS for name in load_pattern(pattern).broken]

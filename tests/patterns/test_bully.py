@@ -11,8 +11,8 @@ from typing import NamedTuple
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.patterns.bully import Alive, AliveAck, Answer, BullyOptions, Coordinator, Election, Member
-from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.bully import Alive, AliveAck, Answer, BullyOptions, Coordinator, Election, Member
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.patterns.crdt import Counter, Elements, Latest, Siblings, State, merge_states
+from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, State, merge_states
 
 ACTORS = ("n1/a", "n2/b", "n3/c")
 

@@ -9,8 +9,17 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 import pytest
 
 from chaosctl.node.messages import ErrorCode, RpcError
-from chaosctl.patterns.bully import BULLY, BullyOptions
-from chaosctl.patterns.leadership import Executor, Resource, WhoLeads, WhoLeadsOk, Work, WorkOk, Write, Written
+from chaosctl.patterns.elections.bully import BULLY, BullyOptions
+from chaosctl.patterns.elections.leadership import (
+    Executor,
+    Resource,
+    WhoLeads,
+    WhoLeadsOk,
+    Work,
+    WorkOk,
+    Write,
+    Written,
+)
 from tests.patterns.fake_calls import FakeCalls
 
 pytestmark = pytest.mark.thorough

@@ -11,9 +11,9 @@ from dataclasses import replace
 
 import pytest
 
-from chaosctl.metrics import measure_all
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
 from chaosctl.patterns import PATTERNS
-from chaosctl.verdict.decide import judge
 
 EXPERIMENT = """
 name = "growth"

@@ -7,8 +7,8 @@ from collections import Counter
 
 import pytest
 
-from chaosctl.history.calls import successful_calls
-from chaosctl.units import to_ns
+from chaosctl.analysis.history.calls import successful_calls
+from chaosctl.support.units import to_ns
 from tests.patterns.runs import sent_messages
 
 DURATION_NS = to_ns(1.1)  # The duration of ONE_TASK.

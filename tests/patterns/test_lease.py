@@ -9,8 +9,8 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
-from chaosctl.patterns.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseOptions, Refused, Release
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseOptions, Refused, Release
 from tests.patterns.fake_calls import FakeCalls, FakeStore
 from tests.patterns.runs import sent_messages
 

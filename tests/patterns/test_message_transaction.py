@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import pytest
 
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 from tests.patterns.runs import sent_messages, with_faults
 
 RETRY_MS = 100  # The default time between two deliveries.

@@ -8,10 +8,10 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 
 import pytest
 
-from chaosctl.errors import BadInput
-from chaosctl.patterns.key_value import ReadOk
-from chaosctl.patterns.multi_paxos import AcceptSlot, LogAcceptor, MultiPaxosOptions, PrepareLog, PromiseLog
-from chaosctl.patterns.state_machine import EMPTY_SNAPSHOT, Command, Machine, Snapshotted
+from chaosctl.patterns.consensus.multi_paxos import AcceptSlot, LogAcceptor, MultiPaxosOptions, PrepareLog, PromiseLog
+from chaosctl.patterns.consensus.state_machine import EMPTY_SNAPSHOT, Command, Machine, Snapshotted
+from chaosctl.patterns.replication.key_value import ReadOk
+from chaosctl.support.errors import BadInput
 from tests.patterns.fake_calls import FakeCalls
 
 WRITE = Command("c1", 1, "write", 0, 7)

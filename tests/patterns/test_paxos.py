@@ -7,8 +7,7 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 
 import pytest
 
-from chaosctl.errors import BadInput
-from chaosctl.patterns.paxos import (
+from chaosctl.patterns.consensus.paxos import (
     Accept,
     Accepted,
     Acceptor,
@@ -24,6 +23,7 @@ from chaosctl.patterns.paxos import (
     Refused,
     Remind,
 )
+from chaosctl.support.errors import BadInput
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages
 

@@ -6,7 +6,7 @@ A placement says which nodes run each role. Each test changes that of a named ex
 
 import pytest
 
-from chaosctl.errors import BadInput
+from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of, text_of
 
 

@@ -8,8 +8,8 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 import pytest
 
 from chaosctl.node.messages import RpcError
-from chaosctl.patterns.key_value import Write, WriteOk
-from chaosctl.patterns.primary_backup import (
+from chaosctl.patterns.replication.key_value import Write, WriteOk
+from chaosctl.patterns.replication.primary_backup import (
     Announce,
     Discarded,
     Entry,

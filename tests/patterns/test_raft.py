@@ -9,8 +9,7 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
-from chaosctl.patterns.raft import (
+from chaosctl.patterns.consensus.raft import (
     LEADER,
     Heartbeat,
     HeartbeatAck,
@@ -22,8 +21,9 @@ from chaosctl.patterns.raft import (
     Vote,
     Voter,
 )
-from chaosctl.patterns.state_machine import LeaderIs
-from chaosctl.units import to_ns
+from chaosctl.patterns.consensus.state_machine import LeaderIs
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
+from chaosctl.support.units import to_ns
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages, stall_at, with_faults
 

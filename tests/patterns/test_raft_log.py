@@ -8,8 +8,8 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 
 import pytest
 
-from chaosctl.patterns.raft import Appended, AppendEntries, Entry, RaftLogOptions, Replica
-from chaosctl.patterns.state_machine import AskSlot, Command, SlotIs, Submit
+from chaosctl.patterns.consensus.raft import Appended, AppendEntries, Entry, RaftLogOptions, Replica
+from chaosctl.patterns.consensus.state_machine import AskSlot, Command, SlotIs, Submit
 from tests.patterns.fake_calls import FakeCalls
 
 A, B, C = (Entry(term, Command("c1", term, "write", 0, term)) for term in (1, 2, 3))

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from chaosctl.node.messages import ErrorCode, RpcError
-from chaosctl.patterns.ring import Elected, Passed, Pong, RingMember, RingOptions, Token, rank
+from chaosctl.patterns.elections.ring import Elected, Passed, Pong, RingMember, RingOptions, Token, rank
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages
 

@@ -6,11 +6,11 @@ import shutil
 import msgspec
 import pytest
 
+from chaosctl.analysis.history.files import folder
+from chaosctl.analysis.history.files.recorder import Recorder
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
+from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.plans import run_one
-from chaosctl.history import folder
-from chaosctl.history.recorder import Recorder
-from chaosctl.history.stored_run import StoredRun, read_run
-from chaosctl.metrics import measure_all
 from tests.conftest import plan_of, text_of
 
 

@@ -4,7 +4,7 @@ import json
 
 import msgspec
 
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 from tests.metrics.run_builder import RunBuilder
 
 HOSTILE_TEXT = "\x1b[2J[red]*n3* <script>|`x`"

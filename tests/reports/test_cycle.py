@@ -11,9 +11,9 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from chaosctl.history.importing import import_history
-from chaosctl.reports.drawing import drawing_of
-from chaosctl.verdict.decide import judge_check
+from chaosctl.analysis.importing.formats import import_history
+from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.reports.html.drawing import drawing_of
 from tests.checkers.planted import PLANTED_ANOMALIES
 from tests.checkers.txn_stores import parse_history
 

@@ -13,11 +13,12 @@ from collections import Counter
 import pytest
 from rich.console import Console
 
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.plans import run_one
-from chaosctl.history.stored_run import read_run
-from chaosctl.reports import markdown, screen, terminal
+from chaosctl.reports.ci import markdown
 from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page
+from chaosctl.reports.terminal import full, screen
 from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
 from tests.metrics.run_builder import MS, RunBuilder
@@ -292,8 +293,8 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
         render(run, console, **options)
         return console.file.getvalue()
 
-    for text in (printed(screen.render), printed(terminal.render), markdown.render(run), page.render(run)):
+    for text in (printed(screen.render), printed(full.render), markdown.render(run), page.render(run)):
         shown = len(re.findall("n1 (crashes|restarts)", text))
         assert 0 < shown < MAX_FACTS
         assert f"{600 - shown} more facts: chaosctl report --all " in text
-    assert printed(terminal.render, show_all=True).count("n1 restarts") == 300
+    assert printed(full.render, show_all=True).count("n1 restarts") == 300

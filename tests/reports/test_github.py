@@ -7,7 +7,7 @@ expected names and numbers come from `failed_run` in samples.py.
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.reports import github
+from chaosctl.reports.ci import github
 from tests.reports.samples import failed_run
 
 EXPERIMENT = """name = "by-hand"

@@ -13,10 +13,10 @@ from selenium import webdriver
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
 from chaosctl.cli.report import report
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import Operation
-from chaosctl.history.stored_run import StoredRun
 from chaosctl.reports.html import page
 from tests.metrics.run_builder import RunBuilder, make_run_info
 from tests.reports.samples import failed_run

@@ -8,7 +8,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from chaosctl.cli.report import report
-from chaosctl.reports import junit
+from chaosctl.reports.ci import junit
 from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 

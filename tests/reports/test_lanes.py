@@ -6,8 +6,8 @@ Histories are built with `RecordingBuilder` (tests/checkers/recording_builder.py
 
 import xml.etree.ElementTree as ET
 
-from chaosctl.reports.lanes import MAX_OPERATIONS, draw, picture_of
-from chaosctl.verdict.decide import judge_check
+from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.reports.html.lanes import MAX_OPERATIONS, draw, picture_of
 from tests.checkers.recording_builder import MS, RecordingBuilder
 
 SVG = "{http://www.w3.org/2000/svg}"

@@ -5,7 +5,7 @@
 
 import pytest
 
-from chaosctl.reports.live import links_text
+from chaosctl.reports.terminal.live import links_text
 
 
 def both_ways(*pairs):

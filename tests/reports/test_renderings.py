@@ -11,12 +11,13 @@ import msgspec
 import pytest
 from rich.console import Console
 
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.report import report
-from chaosctl.errors import BadInput
-from chaosctl.history.stored_run import read_run
-from chaosctl.reports import document, junit, markdown, terminal
+from chaosctl.reports.ci import document, junit, markdown
 from chaosctl.reports.evidence import MAX_ROWS
 from chaosctl.reports.html import page
+from chaosctl.reports.terminal import full
+from chaosctl.support.errors import BadInput
 from tests.logs import write_log
 from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
@@ -27,7 +28,7 @@ def terminal_report(run, width=80, encoding="utf-8", *, show_all=False, **option
     raw = io.BytesIO()
     file = io.TextIOWrapper(raw, encoding=encoding, errors="backslashreplace")
     console = Console(file=file, width=width, highlight=False, **options)
-    terminal.render(run, console, show_all=show_all)
+    full.render(run, console, show_all=show_all)
     file.flush()
     return raw.getvalue().decode(encoding)
 
@@ -199,7 +200,7 @@ def test_two_runs_are_side_by_side_if_they_fit(store, width, is_side_by_side):
     passed = store(RunBuilder().call(0, 5), {"verdict": "pass", "why": "all held"})
     file = io.StringIO()
 
-    terminal.side_by_side([failed, passed], Console(file=file, width=width, highlight=False))
+    full.side_by_side([failed, passed], Console(file=file, width=width, highlight=False))
 
     text = file.getvalue()
     assert ("PASS" in text.splitlines()[0]) == is_side_by_side

@@ -11,15 +11,16 @@ import io
 import pytest
 from rich.console import Console
 
-from chaosctl.history.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
-from chaosctl.history.folder import write_json
-from chaosctl.history.request_flow import request_flow
-from chaosctl.reports import markdown, terminal
+from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
+from chaosctl.analysis.history.files.folder import write_json
+from chaosctl.analysis.history.request_flow import request_flow
+from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS, Arrow
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import ASCII
+from chaosctl.reports.terminal import full
 from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
 
@@ -123,7 +124,7 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
 def test_every_report_of_a_failed_run_shows_the_request(store):
     run = store(paid_twice(), FAILED_VERDICT)
     screen = io.StringIO()
-    terminal.render(run, Console(file=screen, width=80))
+    full.render(run, Console(file=screen, width=80))
     for report in (screen.getvalue(), markdown.render(run), page.render(run)):
         assert "(connection reset)" in report
         assert "--from 100ms --to 131ms" in report

@@ -8,11 +8,11 @@ import pytest
 import tomli
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
-from chaosctl.experiment.schema import schema
-from chaosctl.reports import document
+from chaosctl.experiment.toml.schema import schema
+from chaosctl.reports.ci import document
+from chaosctl.runner.catalogue import catalogue
 from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 

@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 from rich.text import Text
 
-from chaosctl.reports import screen
+from chaosctl.reports.terminal import screen
 from tests.reports.samples import failed_run
 from tests.reports.test_request_flow import FAILED_VERDICT, add_payment, paid_twice
 from tests.runs.whole_program import Program

@@ -11,13 +11,13 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from chaosctl.reports import terminal
 from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.html import page
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import metric_table
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.text_timeline import timeline
+from chaosctl.reports.terminal import full
+from chaosctl.reports.terminal.timeline import timeline
 from tests.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}
@@ -136,7 +136,7 @@ def test_expected_failure_comes_first_and_is_not_red(store):
     assert story_of(run).reasons == ("election-safety: election-safety is wrong.", "Also failed: validity")
 
     console = Console(file=io.StringIO(), force_terminal=True, color_system="standard", width=200)
-    terminal.render_headline(run, console)
+    full.render_headline(run, console)
     shown = console.file.getvalue()
     assert "(as expected, exit code 0)" in shown
     assert "31m" not in shown, "31 is the code for red"

@@ -7,7 +7,7 @@ milliseconds.
 import pytest
 
 from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
-from chaosctl.reports.text_timeline import timeline
+from chaosctl.reports.terminal.timeline import timeline
 from tests.metrics.run_builder import RunBuilder
 
 

@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.reports.transcript import transcript
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 from tests.conftest import SHIPPED_PATTERNS
 from tests.metrics.run_builder import RunBuilder
 

@@ -5,8 +5,8 @@ import os
 from chaosctl.node.host import read_settings
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
-from chaosctl.patterns.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
-from chaosctl.runtimes import node_process
+from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
+from chaosctl.runner.runtimes import node_process
 
 TIMEOUT_S = 0.5
 

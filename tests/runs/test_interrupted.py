@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from chaosctl.errors import ExitCode
+from chaosctl.support.errors import ExitCode
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.whole_program import echo_experiment
 from tests.runtimes.leftovers import marked_processes, wait_for_leftovers

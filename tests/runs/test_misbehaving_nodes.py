@@ -9,13 +9,13 @@ import signal
 
 import pytest
 
-from chaosctl.errors import RunError
-from chaosctl.history.stored_run import read_run
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.reports import summary
 from chaosctl.runner import members
 from chaosctl.runner.journal import MAX_RECORDED_PROBLEMS
-from chaosctl.runtimes.processes import Processes
-from chaosctl.units import NS_PER_MS, NS_PER_S
+from chaosctl.runner.runtimes.processes import Processes
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import HANG_TIMEOUT_S, fails_given_time
 from tests.runs.misbehaving import BURST_LINES, MALFORMED_LINES
 from tests.runs.whole_program import echo_experiment

@@ -13,7 +13,7 @@ PATTERNS = ("multi-paxos", "raft")
 
 def make_experiment(pattern):
     """Return an experiment whose nodes all crash, and then one of them alone."""
-    command = json.dumps([sys.executable, "-m", "chaosctl.node", pattern])
+    command = json.dumps([sys.executable, "-m", "chaosctl.runner.runtimes", pattern])
     return f"""
         name = "{pattern}-key-value"
         duration = "4s"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.errors import RunError
+from chaosctl.support.errors import RunError
 from tests.conftest import fails_given_time
 
 pytestmark = pytest.mark.processes
@@ -75,7 +75,7 @@ def test_waiting_does_not_overwrite_lost_data(run_with):
     assert run_with("forgets", nodes=1).violated == {"linearizable"}
 
 
-SYSTEM_FILE_TEMPLATE = """from chaosctl.systems.system import System
+SYSTEM_FILE_TEMPLATE = """from chaosctl.services.servers.system import System
 class Mine(System):
     ports, workloads = (80,), ("key-value",)
     def start(self): return [["sleep", "600"]]

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from chaosctl.errors import ExitCode
+from chaosctl.support.errors import ExitCode
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.misbehaving import FLOOD_LINE, FLOOD_LINES
 from tests.runs.whole_program import echo_experiment

@@ -13,10 +13,10 @@ from urllib.parse import quote_plus
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl import masking
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import hide_secrets
+from chaosctl.support import masking
+from chaosctl.support.errors import BadInput
 from tests.logs import read_log
 
 CREDENTIAL = 'made-up/4711 "{key}" and more'

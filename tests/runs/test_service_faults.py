@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.experiment.load import load
-from chaosctl.history.calls import calls_of
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 from tests.runs import asks_service
 
 AS_PATTERN = 'pattern = "asks-service"'

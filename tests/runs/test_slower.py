@@ -9,14 +9,14 @@ import pytest
 import trio
 
 from chaosctl.cli import plans
-from chaosctl.errors import ExitCode
 from chaosctl.runner import slow_motion
 from chaosctl.runner.lateness import Lateness
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runtimes import cpu_probe
-from chaosctl.runtimes.delays import MachineDelay
-from chaosctl.units import NS_PER_MS
+from chaosctl.runner.runtimes import cpu_probe
+from chaosctl.runner.runtimes.delays import MachineDelay
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.units import NS_PER_MS
 from tests.checkers.recording_builder import RecordingBuilder
 from tests.conftest import plan_of
 

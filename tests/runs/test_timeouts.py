@@ -5,9 +5,9 @@ import re
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
-from chaosctl.experiment.dump import dump
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 from tests.conftest import plan_of
 
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import trio
 
 from chaosctl.node.host import Settings
-from chaosctl.runtimes.processes import Processes
-from chaosctl.runtimes.runtime import Launch
-from chaosctl.runtimes.supervisor import Supervisor
+from chaosctl.runner.runtimes.processes import Processes
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.runtimes.supervisor import Supervisor
 
 KILL_INTERVAL_S = 0.05
 COMMANDS = {

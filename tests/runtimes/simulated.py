@@ -12,9 +12,9 @@ import trio
 from outcome import Value
 
 from chaosctl.node.host import Settings
-from chaosctl.runtimes.runtime import Launch
-from chaosctl.runtimes.simulated_node import Program, SimulatedHost
-from chaosctl.runtimes.simulation import Simulation, run_simulated
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.runtimes.simulated_node import Program, SimulatedHost
+from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 
 MS = 1_000_000
 

@@ -4,7 +4,7 @@ A fault may wait for the third pass, so the counts must survive a crash. A secon
 restart.
 """
 
-from chaosctl.runtimes.node_process import PointCounters
+from chaosctl.runner.runtimes.node_process import PointCounters
 
 
 def test_the_latest_counts_are_read_back(tmp_path):

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from chaosctl.runtimes.lines import MAX_LINE_BYTES, LineSplitter
+from chaosctl.runner.runtimes.lines import MAX_LINE_BYTES, LineSplitter
 
 
 @given(st.lists(st.binary(max_size=20).map(lambda line: line.replace(b"\n", b""))), st.data())

@@ -25,13 +25,13 @@ READ_BYTES = 1 << 16
 
 
 class NodeProcess:
-    """`python -m chaosctl.node PATTERN` on two pipes."""
+    """`python -m chaosctl.runner.runtimes PATTERN` on two pipes."""
 
     def __init__(self, pattern="paxos", python_options=(), **settings):
         environment = dict(os.environ)
         if settings:
             environment["CHAOSCTL_NODE"] = json.dumps({"events": True, **settings})
-        command = [sys.executable, *python_options, "-m", "chaosctl.node", pattern]
+        command = [sys.executable, *python_options, "-m", "chaosctl.runner.runtimes", pattern]
         pipe = subprocess.PIPE
         self.popen = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment)
         self.unread_bodies = []

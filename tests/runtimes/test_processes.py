@@ -18,13 +18,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaosctl.errors import RunError
 from chaosctl.node.host import Settings
-from chaosctl.runtimes.cpu_probe import MANY_NODES
-from chaosctl.runtimes.processes import Processes
-from chaosctl.runtimes.runtime import Launch
-from chaosctl.runtimes.supervisor import Supervisor
-from chaosctl.units import NS_PER_MS
+from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
+from chaosctl.runner.runtimes.processes import Processes
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.runtimes.supervisor import Supervisor
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.leftovers import (
     MARK_VARIABLE,

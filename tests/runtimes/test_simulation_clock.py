@@ -9,10 +9,10 @@ import gc
 import pytest
 import trio
 
-from chaosctl.runtimes import virtual_clock
-from chaosctl.runtimes.simulation import Simulation, run_simulated
-from chaosctl.runtimes.virtual_clock import LimitReached
-from chaosctl.units import NS_PER_S, to_ns
+from chaosctl.runner.runtimes import virtual_clock
+from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
+from chaosctl.runner.runtimes.virtual_clock import LimitReached
+from chaosctl.support.units import NS_PER_S, to_ns
 from tests.runtimes.simulated import ANY_SEED, MS
 
 YEAR_NS = 365 * 86_400 * NS_PER_S

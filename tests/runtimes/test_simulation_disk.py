@@ -12,9 +12,9 @@ from random import Random
 
 import pytest
 
-from chaosctl.runtimes.memory_disk import MemoryDisk
-from chaosctl.runtimes.simulated_node import SimulatedHost
-from chaosctl.runtimes.simulation import Simulation
+from chaosctl.runner.runtimes.memory_disk import MemoryDisk
+from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+from chaosctl.runner.runtimes.simulation import Simulation
 from tests.runtimes.simulated import ANY_SEED, MS, Output, launch, program_of, simulate
 
 SYNC_S = 0.006

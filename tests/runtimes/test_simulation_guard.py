@@ -19,10 +19,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaosctl.runtimes import guard, watchdog
-from chaosctl.runtimes.simulated_node import SimulatedHost
-from chaosctl.runtimes.simulation import Simulation
-from chaosctl.runtimes.virtual_clock import LimitReached
+from chaosctl.runner.runtimes import guard, watchdog
+from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+from chaosctl.runner.runtimes.simulation import Simulation
+from chaosctl.runner.runtimes.virtual_clock import LimitReached
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.simulated import MS, Exit, Output, launch, program_of, simulate
 
@@ -85,7 +85,7 @@ def test_the_runner_may_use_the_clock_and_files(tmp_path: Path) -> None:
 
 
 def test_workloads_are_guarded() -> None:
-    workload: dict[str, object] = {"__name__": "chaosctl.workloads.mine", "random": random}
+    workload: dict[str, object] = {"__name__": "chaosctl.runner.workloads.mine", "random": random}
     exec("def next_value(): return random.random()", workload)  # noqa: S102 - a module of that name, for the test.
 
     async def scenario(_simulation: Simulation) -> None:
@@ -170,7 +170,7 @@ def test_patches_are_removed_after_overlapping_simulations() -> None:
 def test_ctrl_c_interrupts_an_endless_simulation() -> None:
     program = """
 import os, signal, sys, threading
-from chaosctl.runtimes.simulation import run_simulated
+from chaosctl.runner.runtimes.simulation import run_simulated
 async def main(simulation):
     try:
         threading.Thread(target=os.kill, args=(os.getpid(), signal.SIGINT)).start()

@@ -14,23 +14,23 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.load import load_file
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
-from chaosctl.patterns.paxos import Acceptor, Prepare
+from chaosctl.patterns.consensus.paxos import Acceptor, Prepare
+from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.runtimes import virtual_clock, watchdog
-from chaosctl.runtimes.guard import NotInSimulationError
-from chaosctl.runtimes.runtime import Launch
-from chaosctl.runtimes.simulated_node import SimulatedHost
-from chaosctl.runtimes.simulation import Simulation, run_simulated
-from chaosctl.runtimes.virtual_clock import LimitReached
+from chaosctl.runner.runtimes import virtual_clock, watchdog
+from chaosctl.runner.runtimes.guard import NotInSimulationError
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
+from chaosctl.runner.runtimes.virtual_clock import LimitReached
+from chaosctl.support.errors import ExitCode, RunError
 from tests.runtimes.simulated import ANY_SEED, MS, launch
 
 EXPERIMENT = Path(__file__).parents[2] / "experiments" / "paxos" / "no-fault.toml"

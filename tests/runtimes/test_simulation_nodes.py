@@ -11,9 +11,9 @@ import signal
 
 import trio
 
-from chaosctl.runtimes.runtime import MAX_INBOX_LINES
-from chaosctl.runtimes.simulated_node import SimulatedHost
-from chaosctl.runtimes.simulation import Simulation
+from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES
+from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+from chaosctl.runner.runtimes.simulation import Simulation
 from tests.runtimes.simulated import MS, Exit, launch, program_of, simulate
 
 FAILED_EXIT = Exit("n1", incarnation=0, status=1)

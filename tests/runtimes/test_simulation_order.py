@@ -1,6 +1,6 @@
 """Only the seed decides the order of tasks. A version of trio that cannot guarantee this is rejected.
 
-trio shuffles runnable tasks with its private random generator, `_r`. chaosctl/runtimes/fixed_order.py controls
+trio shuffles runnable tasks with its private random generator, `_r`. chaosctl/runner/runtimes/fixed_order.py controls
 it.
 """
 
@@ -13,9 +13,9 @@ import pytest
 import trio
 import trio._core._run as trio_run
 
-from chaosctl.runtimes import fixed_order
-from chaosctl.runtimes.fixed_order import OrderNotFixed
-from chaosctl.runtimes.simulation import Simulation, run_simulated
+from chaosctl.runner.runtimes import fixed_order
+from chaosctl.runner.runtimes.fixed_order import OrderNotFixed
+from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 from tests.runtimes.simulated import ANY_SEED
 
 

@@ -12,15 +12,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.load import load_file
-from chaosctl.history.recorder import Recorder
 from chaosctl.node.node import Node
 from chaosctl.runner.assembly import assemble
+from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import conduct
-from chaosctl.runtimes import watchdog
-from chaosctl.runtimes.simulation import Simulation, run_simulated
+from chaosctl.runner.runtimes import watchdog
+from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
 
 TESTS = Path(__file__).parent.parent
 LIBRARY = {  # As in conftest.py, which another version of Python can't import.

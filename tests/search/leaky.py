@@ -5,7 +5,7 @@ from itertools import count
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
 from chaosctl.patterns import PATTERNS
-from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.search.determinism import trace_run
 from chaosctl.search.seed_job import SeedJob
 

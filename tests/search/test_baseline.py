@@ -11,14 +11,13 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
+from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
-from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import LAST_COMMAND_FILE
-from chaosctl.reports.baseline_text import render
+from chaosctl.reports.searches.baseline_text import render
 from chaosctl.reports.symbols import symbols_for
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.baseline import (
     FORMAT_VERSION,
     SEEDS,
@@ -30,6 +29,7 @@ from chaosctl.search.baseline import (
     read,
 )
 from chaosctl.search.pool import core_count
+from chaosctl.support.errors import BadInput
 from tests.conftest import EXPERIMENTS, SHORT_PAXOS
 
 SEED_COUNT = len(SEEDS)

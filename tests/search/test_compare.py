@@ -10,11 +10,10 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
+from chaosctl.analysis.metrics.availability_windows import Window
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput, ExitCode, RunError
-from chaosctl.history.search_documents import LabelPart, label_text
-from chaosctl.metrics.availability_windows import Window
-from chaosctl.reports.compare_text import render, render_markdown
+from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, ColumnResult, Comparison, fill_columns
@@ -22,7 +21,8 @@ from chaosctl.search.compare_document import as_document
 from chaosctl.search.compare_on_processes import prepare_process_runs
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.variants import list_variants
-from chaosctl.units import NS_PER_S
+from chaosctl.support.errors import BadInput, ExitCode, RunError
+from chaosctl.support.units import NS_PER_S
 from tests.checkers.recording_builder import RecordingBuilder
 from tests.conftest import SHORT_PAXOS, plan_of
 

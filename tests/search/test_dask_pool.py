@@ -12,10 +12,10 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
 from chaosctl.search.dask_pool import DaskPool
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
+from chaosctl.support.errors import BadInput
 from tests.conftest import text_of
 from tests.search import jobs
 

@@ -13,18 +13,18 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
-from chaosctl.errors import ExitCode
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load, load_file
-from chaosctl.patterns.two_phase_commit import TWO_PHASE_COMMIT
-from chaosctl.reports import explore_text
+from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
+from chaosctl.reports.searches import explore_text
 from chaosctl.reports.symbols import ASCII
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search.explore import Counterexample, Exploration, ExploreOptions, as_document, explore, write_files
 from chaosctl.search.pool import JobFailure, Pool
 from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, ScheduleResult, plan_of, try_schedule
+from chaosctl.support.errors import ExitCode
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed
 from tests.mutants.table import MUTANTS

@@ -10,9 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput, ExitCode
 from chaosctl.search.compare_document import describe_regressions, exit_code_of_regressions
 from chaosctl.search.variants import list_variants
+from chaosctl.support.errors import BadInput, ExitCode
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 

@@ -86,7 +86,11 @@ def test_environment_sets_the_hash_seed():
 
 def test_workers_are_preloaded():
     """Preloading is faster, and an edit of the source cannot take effect between two seeds."""
-    modules = ["chaosctl.runtimes.simulation", "chaosctl.patterns.raft", "chaosctl.checkers.consensus"]
+    modules = [
+        "chaosctl.runner.runtimes.simulation",
+        "chaosctl.patterns.consensus.raft",
+        "chaosctl.analysis.checks.consensus.safety",
+    ]
     assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
 
 

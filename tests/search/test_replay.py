@@ -5,11 +5,11 @@ import json
 import msgspec
 import pytest
 
-from chaosctl.errors import BadInput
-from chaosctl.history.folder import EVENTS_FILE, MESSAGES_FILE, RUN_FILE
+from chaosctl.analysis.history.files.folder import EVENTS_FILE, MESSAGES_FILE, RUN_FILE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.replay import replay
 from chaosctl.search.seed_job import SeedJob, record_seed
+from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of, text_of
 from tests.logs import read_log, write_log
 

@@ -13,13 +13,13 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
+from chaosctl.analysis.history.files.findings import CheckResult, Verdict, VerdictDocument
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.findings import CheckResult, Verdict, VerdictDocument
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, shrink, write_file
+from chaosctl.support.errors import BadInput
 from tests.patterns.runs import with_script
 
 PLANTED = """

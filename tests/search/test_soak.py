@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.catalogue import catalogue, load_pattern
-from chaosctl.errors import ExitCode
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue, load_pattern
 from chaosctl.search.pool import Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.search.sweep import SweepOptions, as_document, sweep
+from chaosctl.support.errors import ExitCode
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS
 
 SOAK = Path(__file__).parent.parent / "soak"

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
 from chaosctl.search.swarm import draw_experiment
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.errors import BadInput
+from chaosctl.support.units import NS_PER_MS
 from tests.conftest import EXPERIMENTS, IS_FULL
 
 SOAK = Path(__file__).parent.parent / "soak"

@@ -7,13 +7,13 @@ A sweep runs one experiment with many seeds, and logs each result. Most tests ru
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
 from chaosctl.search.seeds_log import SEEDS_FILE
 from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, sweep
+from chaosctl.support.errors import ExitCode, RunError
 from tests.conftest import text_of
 
 

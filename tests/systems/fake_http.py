@@ -8,8 +8,8 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 
-from chaosctl.adapter.driver import Instructions, SystemDriver
-from chaosctl.systems.system import ServerNode
+from chaosctl.services.adapter.driver import Instructions, SystemDriver
+from chaosctl.services.servers.system import ServerNode
 
 HANG_UP = 0
 """In place of a status: close the connection without a response."""

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.adapter.servers import SERVERS
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.errors import RunError
-from chaosctl.history.calls import calls_of
 from chaosctl.reports.steps import untested_notes
+from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.support.errors import RunError
 from tests.conftest import is_as_expected
 
 pytestmark = pytest.mark.processes

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.adapter import cpu_pinning
+from chaosctl.services.adapter import cpu_pinning
 
 
 @pytest.mark.parametrize(("operations_per_s", "is_pinned"), [(500, False), (2000, True)])

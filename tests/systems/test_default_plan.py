@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.history.calls import workload_calls
 from chaosctl.reports.steps import step_rows, untested_notes
-from chaosctl.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S
 
 pytestmark = pytest.mark.processes
 

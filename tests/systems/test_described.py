@@ -12,15 +12,15 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.errors import BadInput, MissingRequirement
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
 from chaosctl.experiment.service import transport_of
-from chaosctl.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.systems.system import load_system
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import BadInput, MissingRequirement
 from tests.conftest import HANG_TIMEOUT_S, Run
 from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
@@ -163,7 +163,7 @@ def test_an_invalid_system_gets_one_helpful_error(service, other_tables, message
     [
         ("import no_such_module", "ModuleNotFoundError"),
         ("x = 1", "must have one class"),
-        ("from chaosctl.systems.system import System\nclass Mine(System): ...", "Mine needs `ports`"),
+        ("from chaosctl.services.servers.system import System\nclass Mine(System): ...", "Mine needs `ports`"),
     ],
 )
 def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, message):

@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.adapter.servers import SERVERS
-from chaosctl.errors import ExitCode
+from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.support.errors import ExitCode
 from tests.systems.test_application import EXAMPLES, SHOP
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]

@@ -6,10 +6,10 @@ placeholders.
 
 import pytest
 
-from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput
 
 READ = 'read = { get = "/kv/{key}", missing = 404 }'
 WRITE = 'write = { put = "/kv/{key}", body = "{value}" }'

@@ -15,10 +15,10 @@ from uuid import UUID
 
 import pytest
 
-from chaosctl.adapter.http_messages import MAX_RESPONSE_BYTES
-from chaosctl.adapter.http_session import MAX_REDIRECTS
 from chaosctl.node.messages import ErrorCode
-from chaosctl.systems.system import Indeterminate, Refused
+from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
+from chaosctl.services.adapter.http.session import MAX_REDIRECTS
+from chaosctl.services.servers.system import Indeterminate, Refused
 from tests.systems.fake_http import HANG_UP, RawHandler, create_driver, serve
 
 WRITE = {"type": "write", "key": 1, "value": 5}

@@ -11,11 +11,11 @@ from typing import NamedTuple
 
 import pytest
 
+from chaosctl.analysis.history.records import FaultRow, MessageRow
+from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.history.records import FaultRow, MessageRow
 from chaosctl.reports.steps import untested_notes
-from chaosctl.units import NS_PER_MS
-from chaosctl.verdict.coverage import coverage_gaps
+from chaosctl.support.units import NS_PER_MS
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("labels")]
 

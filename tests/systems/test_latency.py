@@ -6,9 +6,9 @@ arithmetic, so a slow machine cannot break them.
 
 import pytest
 
+from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.history.calls import workload_calls
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 
 SERVER_MS = 20
 """How long both slow servers below take for one request."""
@@ -35,7 +35,7 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Register).serve_forever(
 
 SLOW_SYSTEM_WITH_ONE_CLIENT = """
 import time
-from chaosctl.systems.system import System
+from chaosctl.services.servers.system import System
 
 class Slow(System):
     ports = (80,)

@@ -20,10 +20,10 @@ import pytest
 
 from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.experiment.model import NetworkTable
-from chaosctl.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.linux.packets import PacketNetwork
-from chaosctl.linux.ports import split_address
-from chaosctl.network.effect import Effect
+from chaosctl.faults.network.effect import Effect
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.linux.packets import PacketNetwork
+from chaosctl.services.linux.ports import split_address
 from tests.conftest import HANG_TIMEOUT_S, is_as_expected
 from tests.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 from tests.waiting import wait_until
@@ -93,7 +93,7 @@ def packets_per_interface(capture):
 
 ENTER_NAMESPACE = """
 import socket, sys
-from chaosctl.linux.namespaces import enter_namespaces
+from chaosctl.services.linux.namespaces import enter_namespaces
 enter_namespaces(sys.argv[2:])
 """
 

@@ -8,8 +8,8 @@ import os
 
 import pytest
 
-from chaosctl.errors import MissingRequirement
-from chaosctl.linux.power_cut import cut_power, mount_power_cut_disks
+from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
+from chaosctl.support.errors import MissingRequirement
 
 ORDINARY_UID = 1000
 
@@ -58,7 +58,7 @@ def test_a_power_cut_leaves_what_was_synced(folder):
 
 
 def test_a_machine_that_permits_no_power_cut_says_what_to_install(tmp_path, monkeypatch):
-    monkeypatch.setattr("chaosctl.linux.power_cut.find_program", lambda _name: "")
+    monkeypatch.setattr("chaosctl.services.linux.power_cut.find_program", lambda _name: "")
     with pytest.raises(MissingRequirement, match="apt-get install fuse3"), mount_power_cut_disks([tmp_path]):
         pass
 

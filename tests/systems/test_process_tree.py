@@ -3,7 +3,7 @@
 import signal
 import subprocess
 
-from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
+from chaosctl.services.linux.process_tree import descendants, is_waiting, signal_tree
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl.cli.plans import load_plan, run_one
-from chaosctl.errors import RunError
-from chaosctl.units import NS_PER_S
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_S
 from tests.conftest import IS_FULL
 from tests.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 

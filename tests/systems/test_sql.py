@@ -8,13 +8,13 @@ from contextlib import closing
 
 import pytest
 
-from chaosctl.adapter.driver import Instructions, SystemDriver
-from chaosctl.systems.system import Indeterminate, Refused, ServerNode
+from chaosctl.services.adapter.driver import Instructions, SystemDriver
+from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode
 
 READ = {"type": "read", "msg_id": 1}
 
 DESCRIPTION = f"""
-from chaosctl.systems.sql import SqlSystem
+from chaosctl.services.servers.sql import SqlSystem
 from {__name__} import FlakyConnection
 
 class Flaky(SqlSystem):

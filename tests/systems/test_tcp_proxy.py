@@ -17,14 +17,14 @@ import pytest
 import trio
 
 from chaosctl.experiment.model import NetworkTable
-from chaosctl.linux.namespaces import why_namespaces_are_forbidden
-from chaosctl.linux.ports import PortMapping, split_address
-from chaosctl.linux.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
-from chaosctl.linux.tcp_proxy import HOST, TcpProxy
-from chaosctl.network.effect import Effect
-from chaosctl.network.labelled import LabelledMessage
-from chaosctl.network.network import Network
-from chaosctl.units import to_ns
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.network import Network
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.linux.ports import PortMapping, split_address
+from chaosctl.services.linux.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
+from chaosctl.services.linux.tcp_proxy import HOST, TcpProxy
+from chaosctl.support.units import to_ns
 from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = pytest.mark.trio

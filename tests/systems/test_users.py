@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from chaosctl.linux.users import run_as
+from chaosctl.services.linux.users import run_as
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch accounts")]
 

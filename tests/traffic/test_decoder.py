@@ -13,10 +13,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.traffic.decoder import Decoder
-from chaosctl.traffic.frame import Frame
-from chaosctl.traffic.ids import FollowedIds
-from chaosctl.traffic.stream import MAX_TABLE_ENTRIES
+from chaosctl.services.traffic.decoder import Decoder
+from chaosctl.services.traffic.frame import Frame
+from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES
 from tests.traffic import wire
 from tests.traffic.wire import Traffic, Turn, client_sends, load_recording, server_kind_of, server_sends
 

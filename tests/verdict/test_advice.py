@@ -10,8 +10,8 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
 from tests.patterns.runs import transfer, with_faults, with_script
 

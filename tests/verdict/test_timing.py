@@ -10,18 +10,18 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.errors import ExitCode
-from chaosctl.experiment.options import duration_options
-from chaosctl.history.measurements import RunMetrics
-from chaosctl.history.records import EventRow
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.validation.options import duration_options
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.explore import Exploration
 from chaosctl.search.schedules import FaultDurations, ScheduleResult
 from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
-from chaosctl.units import NS_PER_MS, NS_PER_S
-from chaosctl.verdict.decide import judge
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, plan_of, text_of
 
 FAULT_AT_MS = 800

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from chaosctl.workloads.maelstrom import Echo
-from chaosctl.workloads.workload import Invocation, Options, Outcome
+from chaosctl.runner.workloads.maelstrom import Echo
+from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
 
 
 def make_echo():

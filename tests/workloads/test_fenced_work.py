@@ -6,8 +6,8 @@ position of the write among those that the resource accepted.
 
 import pytest
 
-from chaosctl.workloads.consensus import FencedWork
-from chaosctl.workloads.workload import Invocation, Options, Outcome
+from chaosctl.runner.workloads.consensus import FencedWork
+from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
 
 NODES = ("n1", "n2")
 

@@ -5,7 +5,7 @@ The outcome "fail" says that a request had no effect, and "info" that it may hav
 
 import pytest
 
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 
 EXPERIMENT = """
 name = "hangs-up"

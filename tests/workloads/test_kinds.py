@@ -14,15 +14,15 @@ from random import Random
 
 import pytest
 
-from chaosctl.workloads.bank import Bank, BankOptions
-from chaosctl.workloads.consensus import Consensus, Leadership
-from chaosctl.workloads.kafka import Kafka
-from chaosctl.workloads.key_value import KeyValue, KeyValueOptions
-from chaosctl.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
-from chaosctl.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
-from chaosctl.workloads.queue import Queue, QueueOptions
-from chaosctl.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
-from chaosctl.workloads.workload import Invocation, Options, Outcome
+from chaosctl.runner.workloads.bank import Bank, BankOptions
+from chaosctl.runner.workloads.consensus import Consensus, Leadership
+from chaosctl.runner.workloads.kafka import Kafka
+from chaosctl.runner.workloads.key_value import KeyValue, KeyValueOptions
+from chaosctl.runner.workloads.maelstrom import Broadcast, BroadcastOptions, CommutativeOptions, PnCounter, neighbours
+from chaosctl.runner.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
+from chaosctl.runner.workloads.queue import Queue, QueueOptions
+from chaosctl.runner.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
+from chaosctl.runner.workloads.workload import Invocation, Options, Outcome
 from tests.conftest import plan_of
 
 NODES = ("n1", "n2", "n3")

@@ -12,9 +12,7 @@ It is rendered from the command's JSON document, which calls each variant a colu
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from chaosctl.history.search_documents import ColumnSummary, ComparedMetric, CompareDocument, label_text
-from chaosctl.reports import compare_text
-from chaosctl.reports.compare_table import Row
+from chaosctl.analysis.history.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, label_text
 from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, join_nonempty
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.search_page import (
@@ -33,9 +31,11 @@ from chaosctl.reports.html.search_page import (
     render_search_page,
 )
 from chaosctl.reports.html.timeline import Scale, fault_bands
+from chaosctl.reports.searches import compare_text
+from chaosctl.reports.searches.compare_table import Row
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.text import printable
-from chaosctl.units import to_ns
+from chaosctl.support.text import printable
+from chaosctl.support.units import to_ns
 
 OVERLAY_HEIGHT = 200
 """SVG units between an availability of 0 and of 100 %."""

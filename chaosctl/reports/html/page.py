@@ -14,24 +14,25 @@ from typing import Any, NamedTuple
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
-from chaosctl.errors import ExitCode
-from chaosctl.history.calls import workload_calls
-from chaosctl.history.exploration import ApplicationExploration, read_exploration
-from chaosctl.history.phases import Phases
-from chaosctl.history.stored_run import StoredRun
-from chaosctl.metrics.availability_windows import MIN_CHART_OPERATIONS
-from chaosctl.reports import baseline_text, findings_text, summary
-from chaosctl.reports.drawing import drawing_of
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.metrics.availability_windows import MIN_CHART_OPERATIONS
+from chaosctl.reports import summary
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
 from chaosctl.reports.html import plots, timeline
+from chaosctl.reports.html.drawing import drawing_of
 from chaosctl.reports.html.sequence import draw
 from chaosctl.reports.html.timeline import MAX_BANDS, Scale, fault_bands
+from chaosctl.reports.searches import baseline_text, findings_text
 from chaosctl.reports.sequence import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.text import printable
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable
 
 TEMPLATES = Path(__file__).parent / "templates"
 

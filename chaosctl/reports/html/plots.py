@@ -16,18 +16,18 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import NamedTuple
 
-from chaosctl.history.calls import Call, calls_of, workload_calls
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import NOT_SENT
-from chaosctl.history.stored_run import StoredRun
-from chaosctl.metrics.availability_windows import Window, availability_windows
-from chaosctl.metrics.consistency import lost_writes
-from chaosctl.metrics.demand import Demand, demand_of
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.metrics.availability_windows import Window, availability_windows
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.reports.formatting import format_metric, time_text
 from chaosctl.reports.html.timeline import MAX_LANES, Scale, operation_text
 from chaosctl.reports.metric_values import overall_value
-from chaosctl.text import printable
-from chaosctl.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 RESULT_LABELS = {
     "ok": "ok",

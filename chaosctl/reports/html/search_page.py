@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Literal
 from urllib.parse import quote
 
-from chaosctl.history.folder import HTML_REPORT_FILE, write_text
-from chaosctl.history.phases import Phases
-from chaosctl.history.stored_run import read_run
+from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.reports.formatting import Headline, format_metric
 from chaosctl.reports.html.page import render, render_template, tone_of
 from chaosctl.reports.html.timeline import Band, Scale

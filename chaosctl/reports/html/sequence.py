@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.diagram import Arrow, Diagram, Note, Row
-from chaosctl.text import printable, shorten
+from chaosctl.support.text import printable, shorten
 
 WIDTH = 1000
 LEFT = 64

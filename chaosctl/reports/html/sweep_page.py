@@ -11,8 +11,7 @@ It is rendered from the sweep's JSON document. From the top, it has:
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from chaosctl.history.search_documents import SweepDocument
-from chaosctl.reports import sweep_text
+from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.reports.formatting import format_metric
 from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
@@ -27,8 +26,9 @@ from chaosctl.reports.html.search_page import (
     count_bar,
     render_search_page,
 )
+from chaosctl.reports.searches import sweep_text
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.text import printable, shell_argument
+from chaosctl.support.text import printable, shell_argument
 
 MAX_LISTED_SEEDS = 10
 

@@ -16,17 +16,17 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 
-from chaosctl.history.downtimes import downtimes_of
-from chaosctl.history.event_index import EventName
-from chaosctl.history.events import event_rows
-from chaosctl.history.leadership import terms_of
-from chaosctl.history.phases import FaultPeriod, Phases
-from chaosctl.history.records import NOT_SENT, Operation
-from chaosctl.history.stored_run import StoredRun
+from chaosctl.analysis.history.downtimes import downtimes_of
+from chaosctl.analysis.history.event_index import EventName
+from chaosctl.analysis.history.events import event_rows
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.records import NOT_SENT, Operation
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.formatting import format_number, time_text
-from chaosctl.text import printable, printable_json
-from chaosctl.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.text import printable, printable_json
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 # In SVG units. The axis starts to the right of the labels.
 WIDTH = 1000

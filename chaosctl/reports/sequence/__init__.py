@@ -12,14 +12,14 @@
 
 from dataclasses import replace
 
-from chaosctl.errors import BadInput
-from chaosctl.history.request_flow import first_request
-from chaosctl.history.stored_run import StoredRun
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.sequence.diagram import Diagram, Note, Rank
 from chaosctl.reports.sequence.nodes import diagram_of_nodes
 from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.text import printable
-from chaosctl.verdict.result import in_report_order
+from chaosctl.support.errors import BadInput
+from chaosctl.support.text import printable
 
 
 def diagram_of(run: StoredRun) -> Diagram | None:

@@ -11,9 +11,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from chaosctl.history.calls import Call
+from chaosctl.analysis.history.calls import Call
 from chaosctl.node.messages import error_name
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 MAX_VALUE_CHARS = 28
 MAX_ITEMS = 4

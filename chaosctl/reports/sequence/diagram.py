@@ -14,10 +14,10 @@ from functools import cached_property
 from itertools import accumulate, groupby, pairwise
 from typing import Literal, NamedTuple
 
-from chaosctl.history.leadership import LeaderTerm
-from chaosctl.history.phases import FaultPeriod
-from chaosctl.text import plural
-from chaosctl.units import NS_PER_MS
+from chaosctl.analysis.history.leadership import LeaderTerm
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.support.text import plural
+from chaosctl.support.units import NS_PER_MS
 
 ROWS = 25
 

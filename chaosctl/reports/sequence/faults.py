@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 
-from chaosctl.history.phases import FaultPeriod
-from chaosctl.history.records import EventRow, FaultRow
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.reports.sequence.diagram import Note, Rank
-from chaosctl.text import printable
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_MS
 
 NODE_FAULTS = {"crash": ("crash", "restart"), "pause": ("pause", "resumes"), "stall": ("one task stalls", "it goes on")}
 """The faults that are drawn on the lifelines of their targets, with the words for their start and end."""

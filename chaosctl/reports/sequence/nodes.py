@@ -10,19 +10,19 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from chaosctl.history.calls import Call, calls_of, workload_calls
-from chaosctl.history.findings import CheckResult
-from chaosctl.history.leadership import terms_of
-from chaosctl.history.phases import FaultPeriod, Phases
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import FaultRow, Operation
-from chaosctl.history.request_flow import CLIENT
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import FaultRow, Operation
+from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.captions import answer_words, request_words, words_for
 from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, Rank, Step
 from chaosctl.reports.sequence.faults import MAX_TRIGGER_NS, fault_notes
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent, Thread, entries_between
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 
 FAR_CLIENT = f"{CLIENT} "
 """All clients share a lifeline. But if a partition is drawn as a wall, those behind it have a second one."""

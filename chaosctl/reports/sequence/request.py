@@ -1,12 +1,12 @@
 """The sequence diagram of one request to an application. A service has one lifeline, for all its replicas."""
 
-from chaosctl.history.phases import FaultPeriod
-from chaosctl.history.records import END_OF_TIME
-from chaosctl.history.request_flow import CLIENT, Hop, RequestFlow
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
 from chaosctl.reports.fault_text import describe_with_times
 from chaosctl.reports.node_names import name_nodes
 from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, Rank, Step
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 MAX_LABEL_CHARS = 64
 

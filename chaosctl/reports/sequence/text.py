@@ -10,7 +10,7 @@ from textwrap import wrap
 from chaosctl.reports.formatting import time_text
 from chaosctl.reports.sequence.diagram import ROWS, Arrow, Diagram, Note, Row
 from chaosctl.reports.symbols import UNICODE, Symbols
-from chaosctl.text import printable
+from chaosctl.support.text import printable
 
 MAX_SPACING = 26
 MIN_SPACING = 4

@@ -18,11 +18,11 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.history.recording import Recording
-from chaosctl.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.transcript import rows_in_order
-from chaosctl.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS
 
 MAX_ROWS = 60_000
 """Reading stops after this many rows of the time span."""

@@ -18,24 +18,24 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl import masking
-from chaosctl.catalogue import catalogue
-from chaosctl.error_messages import converting_errors
-from chaosctl.errors import RunError
+from chaosctl.analysis.history.effects import final_traces
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.exploration import Finding
+from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.trials import TrialEnded, symptom_of
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.trial_file import trial_file
-from chaosctl.history.effects import final_traces
-from chaosctl.history.events import events_of
-from chaosctl.history.exploration import Finding
-from chaosctl.history.folder import safe_join, safe_name, write_text
-from chaosctl.history.trials import TrialEnded, symptom_of
 from chaosctl.runner.application import contracts_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
 from chaosctl.search.application.search import Progress, Suspect
-from chaosctl.text import printable
+from chaosctl.support import masking
+from chaosctl.support.error_messages import converting_errors
+from chaosctl.support.errors import RunError
+from chaosctl.support.text import printable
 
 TRIALS_PER_FILE = 3
 """How often a written file sends its request with the fault.

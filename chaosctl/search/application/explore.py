@@ -13,26 +13,26 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from chaosctl.catalogue import catalogue
-from chaosctl.checkers.evidence import count_text
-from chaosctl.errors import ExitCode
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.effects import final_traces
+from chaosctl.analysis.history.event_types.runner import UnlabelledTraffic
+from chaosctl.analysis.history.events import events_of, last_event_ns
+from chaosctl.analysis.history.files.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
+from chaosctl.analysis.history.files.folder import VERDICT_FILE, write_json
+from chaosctl.analysis.verdict.decide import exit_code_for
+from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.load import load
 from chaosctl.experiment.trial_file import trial_file
-from chaosctl.history.effects import final_traces
-from chaosctl.history.event_types.runner import UnlabelledTraffic
-from chaosctl.history.events import events_of, last_event_ns
-from chaosctl.history.exploration import EXPLORATION_FILE, ApplicationExploration, Finding
-from chaosctl.history.folder import VERDICT_FILE, write_json
 from chaosctl.runner.application import contracts_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
 from chaosctl.search.application.confirmation import ApplicationFile, Confirmer
 from chaosctl.search.application.search import FaultSearch, Progress
 from chaosctl.search.explore import ExploreOptions
-from chaosctl.units import NS_PER_S
-from chaosctl.verdict.decide import exit_code_for
-from chaosctl.verdict.result import Verdict
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.units import NS_PER_S
 
 
 def explore_application(

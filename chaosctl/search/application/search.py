@@ -13,15 +13,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
-from chaosctl.checkers.evidence import count_text
-from chaosctl.history.effects import Contract, Trace
-from chaosctl.history.trials import Symptom, TrialRecord, symptom_of
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.effects import Contract, Trace
+from chaosctl.analysis.history.trials import Symptom, TrialRecord, symptom_of
 from chaosctl.runner.trials import Trials
 from chaosctl.search.application.candidates import Candidate
 from chaosctl.search.application.selection import FaultSelection
 from chaosctl.search.explore import ExploreOptions
-from chaosctl.text import printable
-from chaosctl.units import NS_PER_S
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
 
 TRIALS_PER_LOG_LINE = 20
 """Progress is printed after this many trials, for logs without a terminal."""

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.network.labelled import LabelledMessage
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.trial_client import MessageKind, TrialClient
 from chaosctl.runner.trials import Sample
 

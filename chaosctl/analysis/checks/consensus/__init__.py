@@ -1,0 +1,1 @@
+"""Checks for consensus, elections, leases, and leaders with workers."""

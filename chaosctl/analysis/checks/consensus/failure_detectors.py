@@ -1,0 +1,123 @@
+"""The two properties of an eventually perfect failure detector, with the grace period as the bound for "eventually".
+
+The *grace period* is the time that an experiment gives the system to recover. The properties are those of
+T. Chandra, S. Toueg, "Unreliable Failure Detectors for Reliable Distributed Systems" (1996). How fast and how accurate
+a detector is before that is measured in `metrics.failover`.
+
+A *monitor* is a node that runs a detector. It *suspects* a node that seems to have crashed, and otherwise *trusts* it.
+A `Watch` is one monitor with one node that it watches. With a grace period of 1 s:
+
+    n2 is down from 1 s to 5 s, and n1 suspects it from 3 s    violates `strong-completeness`
+    n2 is back at 5 s, and n1 still suspects it at the end     violates `eventual-accuracy`
+"""
+
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.check import final_window_ns
+from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
+from chaosctl.analysis.history.suspicions import Watch, watches_of
+from chaosctl.analysis.verdict.advice import not_applicable
+from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
+from chaosctl.analysis.verdict.machine import time_lost_ns
+from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, violated
+from chaosctl.support.units import NS_PER_S
+
+
+class StrongCompleteness:
+    """Every running monitor suspects a crashed node within the grace period.
+
+    For a restarted monitor, the grace period begins when it starts.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("complete",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        watches = watches_of(recording)
+        if not watches:
+            return not_applicable(recording, "No node monitors another node.")
+        # An experiment may set a shorter grace period than the detector's own timeouts need. A correct detector must
+        # not fail for that, so it gets at least the recovery time that its pattern declares.
+        allowed_ns = round(max(recording.info.grace, recording.info.recovery) * NS_PER_S)
+        crashes = _long_crashes(watches, allowed_ns)
+
+        inconclusive = None
+        for crash in crashes:
+            required = (crash.due_ns, crash.until_ns)
+            detected = intersect_spans(crash.watch.suspecting, [required])
+            if detected == [required]:
+                continue
+
+            # On a busy machine, the monitor may have waited for a processor. If those waits can explain all the time
+            # that it missed, the result is unknown, unless another crash shows a definite violation.
+            missed_ns = crash.until_ns - crash.due_ns - total_length_ns(detected)
+            machine_delay_ns = time_lost_ns(recording, crash.down_ns, crash.until_ns)
+            violation = _report_undetected_crash(crash)
+            if missed_ns >= machine_delay_ns:
+                return violation
+            inconclusive = suspected_on_busy_machine(violation, recording)
+
+        why = "Every node that stayed down was suspected by all running nodes."
+        return inconclusive or passed(why, pairs=len(watches), crashes=len(crashes))
+
+
+class EventualAccuracy:
+    """After the grace period, no monitor suspects a running node."""
+
+    needs: ClassVar[tuple[str, ...]] = ("complete",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        watches = watches_of(recording)
+        if not watches:
+            return not_applicable(recording, "No node monitors another node.")
+
+        # A correct detector may suspect a node for a moment, so only a suspicion that fills the last window counts.
+        # Without a grace period that window would be empty, so it is at least 1 ns long.
+        end_ns = recording.info.end_ns
+        window = (end_ns - max(1, final_window_ns(recording)), end_ns)
+        for watch in watches:
+            ran_throughout = watch.both_running([window]) == [window]
+            suspected_throughout = intersect_spans(watch.suspecting, [window]) == [window]
+            if ran_throughout and suspected_throughout:
+                return _report_lasting_suspicion(watch, end_ns)
+        return passed("At the end, every node trusted all running nodes.", pairs=len(watches))
+
+
+class _Crash(NamedTuple):
+    """The watched node was down from `down_ns` to `until_ns`, while its monitor was running."""
+
+    watch: Watch
+    down_ns: int
+    due_ns: int
+    """From this time on, the monitor must suspect the node."""
+    until_ns: int
+
+
+def _long_crashes(watches: list[Watch], allowed_ns: int) -> list[_Crash]:
+    """Return the crashes that last longer than a monitor may take to notice them."""
+    crashes = []
+    for watch in watches:
+        for down_ns, until_ns in intersect_spans(watch.down, watch.watching):
+            due_ns = down_ns + allowed_ns
+            if due_ns < until_ns:
+                crashes.append(_Crash(watch, down_ns, due_ns, until_ns))
+    return crashes
+
+
+def _report_undetected_crash(crash: _Crash) -> CheckResult:
+    watch = crash.watch
+    when = f"from {crash.due_ns / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
+    why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
+    text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
+    return violated(why, timed_evidence(text, crash.down_ns))
+
+
+def _report_lasting_suspicion(watch: Watch, end_ns: int) -> CheckResult:
+    """Report the suspicion as overdue and not as violated, because more time could still end it."""
+    monitor = watch.monitor
+    watched = watch.watched
+    since_ns = next(start for start, end in watch.suspecting if start < end_ns <= end)
+    why = f"At the end, {monitor} still suspects {watched}, although {watched} is running."
+    evidence = timed_evidence(f"{monitor} began to suspect {watched}", since_ns, ", and never trusted it again")
+    return overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))

@@ -1,0 +1,187 @@
+"""Checks for replicated logs: Raft's State Machine Safety, Log Matching and Leader Completeness.
+
+D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), figure 3.2.
+
+An *entry* has a command, an *index* (its position in the log) and the *term* of the leader that created it. A node
+first *appends* it to its log. Once the entry is *committed*, no leader may replace it, and nodes *apply* its command.
+
+    n1 commits entry 5 in term 2, and applies "x"
+    n3 leads term 3 with a log of 4 entries    violates `leader-completeness`
+    n3 applies "y" at index 5                  violates `log-agreement`
+"""
+
+from collections import Counter, defaultdict
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import event_evidence, value_text
+from chaosctl.analysis.history.event_types.consensus import (
+    CommandApplied,
+    EntryAppended,
+    EntryCommitted,
+    LeadsWith,
+    SnapshotInstalled,
+)
+from chaosctl.analysis.history.event_types.elections import BecameLeader
+from chaosctl.analysis.history.events import events_of, iter_events, json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+
+
+class LogAgreement:
+    """All nodes apply the same command at each index of the log, without gaps."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:applied",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        by_index: dict[int, CommandApplied] = {}
+        # By node and incarnation, which is one life of its process. After a restart, a node applies its log again.
+        last_applied: dict[tuple[str, int], int] = {}
+        event_count = 0
+        for event in iter_events(recording, CommandApplied, SnapshotInstalled):
+            event_count += 1
+            previous_index = last_applied.get((event.node, event.incarnation))
+            last_applied[event.node, event.incarnation] = event.index
+            if not isinstance(event, CommandApplied):
+                continue  # A snapshot replaces all entries up to its index, so the node may skip them.
+
+            first = by_index.setdefault(event.index, event)
+            if json_key(first.command) != json_key(event.command):
+                why = f"Nodes applied two different commands at index {event.index}."
+                return violated(why, _applied_evidence(first), _applied_evidence(event))
+            if previous_index is not None and event.index not in (previous_index, previous_index + 1):
+                why = f"{event.node} applied index {event.index} right after index {previous_index}."
+                return violated(why, _applied_evidence(event))
+        return passed("All nodes applied the same log.", indexes=len(by_index), applied=event_count)
+
+
+class LogMatching:
+    """If two logs have an entry with the same index and term, all earlier entries are equal."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:appended",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        entries: dict[tuple[int, int], EntryAppended] = {}
+        event_count = 0
+        for event in iter_events(recording, EntryAppended):
+            event_count += 1
+            first = entries.setdefault((event.index, event.term), event)
+            # `before` is the term of the previous entry. If two logs agree on it, their previous entries also share
+            # an index and a term, and this loop compares them too. So equality extends to the start of the log.
+            if json_key(first.command) != json_key(event.command) or first.before != event.before:
+                why = f"Two logs have entry {event.index} of term {event.term}, but their earlier entries differ."
+                return violated(why, _appended_evidence(first), _appended_evidence(event))
+        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=event_count)
+
+
+class LeaderCompleteness:
+    """The log of a new leader contains everything that was committed in earlier terms.
+
+    Leaders report their log (`leads_with`), and nodes report committed entries. A leader may commit an entry only when
+    a majority has it on disk, and also an entry of the leader's own term. In an election without a log, the members in
+    `behind` lack a committed entry.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "quorum")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        info = recording.info
+        assert info.quorum is not None, "guaranteed by `needs`"
+        # An experiment with elections but no log can declare, in the option `behind`, which nodes lack an entry.
+        behind = set(info.options.get("behind", ())) & set(info.nodes)
+        return (
+            _find_leader_without_entry(recording)
+            or _find_premature_commit(recording, info.quorum)
+            or _find_leader_from_behind(recording, behind, info.quorum)
+            or passed("Every new leader had all committed entries.", behind=len(behind))
+        )
+
+
+def _find_leader_without_entry(recording: Recording) -> CheckResult | None:
+    """Find a leader whose log lacks an entry that was committed in an earlier term."""
+    commit_groups = _earliest_commits_by_terms(recording)
+    for leader in events_of(recording, LeadsWith):
+        for (term, committed_in), commits in commit_groups.items():
+            # A long run has many leaders and very many entries, so we compare a whole group at once.
+            if committed_in >= leader.term or leader.has_run(term, commits[0].index, commits[-1].index):
+                continue
+            if commit := next((commit for commit in commits if leader.term_at(commit.index) != term), None):
+                return violated(
+                    f"{leader.node} leads term {leader.term} without entry {commit.index} of term {term}, "
+                    "which was committed.",
+                    event_evidence(commit, f"knew that entry {commit.index} was committed"),
+                    event_evidence(leader, f"became leader with a log of {leader.last} entries, without this one"),
+                )
+    return None
+
+
+def _earliest_commits_by_terms(recording: Recording) -> dict[tuple[int, int], list[EntryCommitted]]:
+    """Return one commit of each entry, grouped by (`term`, `by`) and sorted by index.
+
+    An entry is created in `commit.term`, and known to be committed in the term `commit.by`, which may be later.
+    The earliest such term is the strictest, because the leaders of all terms after it must have the entry.
+    """
+    earliest_commits: dict[tuple[int, int], EntryCommitted] = {}
+    for commit in iter_events(recording, EntryCommitted):
+        entry = (commit.index, commit.term)
+        if entry not in earliest_commits or commit.by < earliest_commits[entry].by:
+            earliest_commits[entry] = commit
+
+    groups: dict[tuple[int, int], list[EntryCommitted]] = {}
+    for commit in sorted(earliest_commits.values(), key=lambda commit: commit.index):
+        groups.setdefault((commit.term, commit.by), []).append(commit)
+    return groups
+
+
+def _find_premature_commit(recording: Recording, quorum: int) -> CheckResult | None:
+    """Find an entry that was committed while a later leader could still lack it.
+
+    It is not enough that a majority has the entry. Say the leader of term 4 copies an old entry of term 2 to a
+    majority. A node whose log ends in term 3 can still win their votes, and then overwrites that entry. They refuse it
+    only once they have also saved an entry of term 4, at that index or later. So only such nodes count for the commit
+    (section 5.4.2 and figure 8 of the Raft paper).
+    """
+    if not recording.complete:
+        return None  # The reports of some saves may be missing.
+    last_saved: defaultdict[int, Counter[str]] = defaultdict(Counter)  # The highest index, by term and node.
+    commit_index = 0
+    for event in iter_events(recording, EntryAppended, EntryCommitted):
+        match event:
+            case EntryAppended():
+                last_saved[event.term][event.node] = max(event.index, last_saved[event.term][event.node])
+            # Only the first report of an index counts. It is the leader's decision, which followers later repeat.
+            # If `last_saved` is empty, the nodes report no saves, and there is nothing to count.
+            case EntryCommitted() if last_saved and event.index > commit_index:
+                commit_index = event.index
+                saved_count = sum(index >= event.index for index in last_saved[event.by].values())
+                if saved_count < quorum:
+                    shortfall = (
+                        f"only {saved_count} of {quorum} required nodes had saved an entry of that term there or later"
+                    )
+                    return violated(
+                        f"{event.node} committed entry {event.index} too early: a later leader may lack it.",
+                        event_evidence(event, f"committed entry {event.index} in term {event.by}, but {shortfall}"),
+                    )
+    return None
+
+
+def _find_leader_from_behind(recording: Recording, behind: set[str], quorum: int) -> CheckResult | None:
+    """Find a leader that the experiment declares to be behind a quorum of the other nodes.
+
+    If a quorum has an entry, that entry may be committed. If fewer nodes have it, a node without it may rightly lead.
+    """
+    ahead_count = len(recording.info.nodes) - len(behind)
+    for leader in events_of(recording, BecameLeader):
+        if leader.node in behind and ahead_count >= quorum:
+            why = f"{leader.node} became leader without an entry that may be committed."
+            text = f"became leader of term {leader.term}, and its log lacks what {ahead_count} members have"
+            return violated(why, event_evidence(leader, text))
+    return None
+
+
+def _appended_evidence(event: EntryAppended) -> Evidence:
+    position = f"at index {event.index} in term {event.term} after term {event.before}"
+    return event_evidence(event, f"appended {value_text(event.command)} {position}")
+
+
+def _applied_evidence(event: CommandApplied) -> Evidence:
+    return event_evidence(event, f"applied {value_text(event.command)} at index {event.index}")

@@ -1,0 +1,125 @@
+"""The check `one-effective-leader`: a leader that was replaced has no effect any more.
+
+It applies to any election algorithm. Two nodes may both believe that they lead, as long as only one of them can act
+(M. Kleppmann, "How to do distributed locking", 2016).
+
+Each leader has a higher *term* than the one before. It sends that number as a *fencing token* with each write to a
+shared *resource*, which must refuse tokens below the highest that it has seen:
+
+    the resource accepts a write of n2 with token 8
+    the resource accepts a write of n1 with token 7    violation: the old leader still has an effect
+
+If the workload has no such writes, clients ask `who-leads`, and the check compares the terms in the answers.
+"""
+
+from operator import attrgetter
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.evidence import client_name, operation_evidence, timed_evidence
+from chaosctl.analysis.history.calls import calls_of, successful_calls
+from chaosctl.analysis.history.event_types.elections import WorkWritten
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+
+
+class OneEffectiveLeader:
+    """An old leader has no effect: no work happens in a term after work in a higher one.
+
+    If clients only ask who leads, the term in the answers never decreases, and each term has one leader.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("ok:who-leads|work",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if calls_of(recording, "work"):
+            return _judge_writes(recording)
+        return _judge_answers(recording)
+
+
+class _Write(NamedTuple):
+    """A write that the shared resource accepted, according to the resource or to a client."""
+
+    position: int
+    """Its place in the resource's order of writes."""
+    token: int
+    holder: str
+    """The leader that sent the write."""
+    source: WorkWritten | Operation
+
+    def evidence(self) -> Evidence:
+        text = f"the resource accepted write {self.position} of {self.holder} with token {self.token},"
+        if isinstance(self.source, Operation):
+            return operation_evidence(self.source, text)
+        return timed_evidence(text, self.source.time, events=(self.source.id,) if self.source.id else ())
+
+
+def _judge_writes(recording: Recording) -> CheckResult:
+    """Fencing tokens must not decrease in the resource's own order of writes."""
+    # A write can appear twice: in the resource's event, and in the answer to a client. The sort keeps the event first,
+    # so that the evidence has the time of the write and not that of its answer.
+    writes = [_Write(event.position, event.token, event.holder, event) for event in events_of(recording, WorkWritten)]
+    writes += [
+        _Write(int(call.result["position"]), int(call.result["token"]), call.result["holder"], call.last)
+        for call in successful_calls(recording, "work")
+    ]
+    writes.sort(key=attrgetter("position"))
+
+    highest = writes[0]
+    for write in writes:
+        if write.token < highest.token:
+            why = f"The resource accepted fencing token {write.token} after token {highest.token}."
+            return violated(why, highest.evidence(), write.evidence())
+        highest = max(highest, write, key=attrgetter("token"))
+    count = len({write.position for write in writes})
+    return passed("The resource accepted all writes in the order of their fencing tokens.", work=count)
+
+
+class _Answer(NamedTuple):
+    """An answer to `who-leads`."""
+
+    leader: str
+    term: int
+    row: Operation
+
+    def evidence(self) -> Evidence:
+        text = f"{self.row.node or 'a node'} told {client_name(self.row)} that {self.leader} leads term {self.term},"
+        return operation_evidence(self.row, text)
+
+
+def _judge_answers(recording: Recording) -> CheckResult:
+    """Each term must have one leader, and the terms in the answers must not go back.
+
+    Concurrent requests may be answered in any order. So we compare an answer only with those that clients had
+    received before its request was sent.
+    """
+    newest: _Answer | None = None  # The answer with the highest term so far.
+    newest_at_invocation: dict[int, _Answer | None] = {}  # By process: `newest` when it sent its open request.
+    by_term: dict[int, _Answer] = {}
+    for row in recording.operations:
+        if row.f != "who-leads":
+            continue
+        if row.type == "invoke":
+            newest_at_invocation[row.process] = newest
+        elif row.type == "ok" and row.process in newest_at_invocation:
+            answer = _Answer(row.value["leader"], int(row.value["term"]), row)
+            first = by_term.setdefault(answer.term, answer)
+            if first.leader != answer.leader:
+                why = f"Clients received two leaders for term {answer.term}."
+                return violated(why, first.evidence(), answer.evidence())
+
+            earlier = newest_at_invocation.pop(row.process)
+            if earlier and answer.term < earlier.term:
+                return _report_old_leader(earlier, answer)
+            if newest is None or answer.term > newest.term:
+                newest = answer
+    return passed("No client received an old leader.", terms=len(by_term))
+
+
+def _report_old_leader(earlier: _Answer, later: _Answer) -> CheckResult:
+    why = (
+        f"{later.row.node} named the old leader {later.leader} (term {later.term}) after"
+        f" {earlier.row.node} had named {earlier.leader} (term {earlier.term})."
+    )
+    return violated(why, earlier.evidence(), later.evidence())

@@ -1,0 +1,216 @@
+"""The rules for acceptors and proposers, from L. Lamport, "Paxos Made Simple" (2001), section 2.2.
+
+`PromiseKept` is P1a in the paper, `Adoption` is P2c, and `OneValueABallot` is the assumption that proposal numbers are
+unique. Together they imply agreement, so they find a bug even in a run in which only one value happens to be chosen.
+
+A *slot* is one decision, and a *ballot* is the paper's proposal number. With a *promise*, an acceptor rules out all
+lower ballots, and reports what it has accepted so far. A proposer needs the promises of a *quorum*, usually a majority.
+With three acceptors:
+
+    n1 promises ballot 2, and reports "x" from ballot 1
+    n2 promises ballot 2, and reports nothing
+    the proposer sends "y" under ballot 2    violates `adoption`: "x" may be chosen
+    n2 accepts "x" under ballot 1            violates `promise-kept`
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import ClassVar, NamedTuple, Self
+
+import msgspec
+
+from chaosctl.analysis.checks.check import hosts_of
+from chaosctl.analysis.checks.evidence import ballot_text, event_evidence, timed_evidence, value_text
+from chaosctl.analysis.history.event_types.consensus import (
+    Accepted,
+    Ballot,
+    Promised,
+    ProposalEvent,
+    Proposed,
+    as_ballot,
+)
+from chaosctl.analysis.history.events import events_of, group_by_node, incarnation_of, json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import MessageRow
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+
+
+class PromiseKept:
+    """An acceptor accepts no ballot below one that it has promised, not even after a restart."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:promised", "events:accepted")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        events: list[Promised | Accepted] = events_of(recording, Promised, Accepted)
+        for node, acceptor_events in group_by_node(events).items():
+            if violation := _find_broken_promise(node, acceptor_events):
+                return violation
+        accepted = sum(isinstance(event, Accepted) for event in events)
+        return passed("No acceptor accepted a ballot below its promise.", accepted=accepted)
+
+
+class OneValueABallot:
+    """A ballot belongs to one proposer and one value, also after a restart."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:proposed",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        proposals = events_of(recording, Proposed)
+        # Proposals come first, so a `Proposed` is only ever compared with another `Proposed`.
+        first_uses: dict[tuple[int, Ballot], ProposalEvent] = {}
+        for event in (*proposals, *events_of(recording, Accepted)):
+            first = first_uses.setdefault((event.slot, event.ballot), event)
+            is_other_proposer = isinstance(event, Proposed) and _incarnation_id(first) != _incarnation_id(event)
+            if is_other_proposer or json_key(first.value) != json_key(event.value):
+                why = f"Two proposals used ballot {ballot_text(event.ballot)}."
+                return violated(why, _proposal_evidence(first), _proposal_evidence(event))
+        ballots = {(event.slot, event.ballot) for event in proposals}
+        return passed("Every ballot had one proposer and one value.", ballots=len(ballots))
+
+
+class Adoption:
+    """A proposal repeats the value of the highest ballot that its quorum reported, if there is one."""
+
+    needs: ClassVar[tuple[str, ...]] = ("messages", "quorum", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        quorum = recording.info.votes_needed
+        assert quorum is not None, "guaranteed by `needs`"
+        count = 0
+        for proposal in _proposals_in_messages(recording):
+            count += 1
+            if not proposal.is_allowed(quorum):
+                return proposal.violation(quorum)
+        if not count:
+            return too_few_operations(recording, "No value was proposed to the acceptors.")
+        return passed("Every proposal had the value that its promises require.", proposals=count)
+
+
+def _incarnation_id(event: ProposalEvent) -> tuple[str, int]:
+    """Identify the process that emitted an event. A restarted node is another proposer."""
+    return event.node, incarnation_of(event)
+
+
+def _proposal_evidence(event: ProposalEvent) -> Evidence:
+    return event_evidence(event, f"{event.name} {value_text(event.value)} under ballot {ballot_text(event.ballot)}")
+
+
+def _find_broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
+    """Find an acceptance below an earlier promise among the events of one acceptor."""
+    highest_promises: dict[int | None, Promised] = {}  # By slot. None stands for all slots.
+    for event in events:
+        if isinstance(event, Promised):
+            highest_promises[event.slot] = max(highest_promises.get(event.slot, event), event, key=attrgetter("ballot"))
+            continue
+        promises = [highest_promises[slot] for slot in (event.slot, None) if slot in highest_promises]
+        promise = max(promises, key=attrgetter("ballot"), default=None)
+        if promise and event.ballot < promise.ballot:
+            promised = f"promised ballot {ballot_text(promise.ballot)}"
+            why = f"{node} accepted ballot {ballot_text(event.ballot)} after it had {promised}."
+            return violated(why, event_evidence(promise, promised), _proposal_evidence(event))
+    return None
+
+
+# Adoption, checked against the messages.
+
+
+class _Attempt(NamedTuple):
+    """One attempt of a proposer to fill a slot."""
+
+    proposer: str
+    slot: int
+    ballot: Ballot
+
+
+class _Promise(NamedTuple):
+    """A `promise` message. It reports the last proposal that the acceptor accepted, or None for both parts."""
+
+    attempt: _Attempt
+    acceptor: str
+    accepted_ballot: Ballot | None
+    accepted_value: object
+    message_id: int
+    delivered_ns: int = 0
+    """When it reached the proposer. The reader of the log fills this in when it finds the delivery."""
+
+    @classmethod
+    def from_row(cls, row: MessageRow) -> Self:
+        body = msgspec.json.decode(row.body)
+        attempt = _Attempt(row.dest, body.get("slot", 0), as_ballot(body["ballot"]))
+        accepted = body.get("accepted")
+        if accepted is None:
+            return cls(attempt, row.process, accepted_ballot=None, accepted_value=None, message_id=row.id)
+        return cls(attempt, row.process, as_ballot(accepted["ballot"]), accepted["value"], message_id=row.id)
+
+    def evidence(self) -> Evidence:
+        report = "nothing"
+        if self.accepted_ballot is not None:
+            report = f"{value_text(self.accepted_value)} under {ballot_text(self.accepted_ballot)}"
+        promised = f"{self.acceptor} promised {ballot_text(self.attempt.ballot)}"
+        text = f"{promised} and reported {report}, delivered"
+        return timed_evidence(text, self.delivered_ns, messages=(self.message_id,))
+
+
+class _Proposal(NamedTuple):
+    """The first `accept` message of an attempt and value, with the promises that had reached the proposer by then."""
+
+    attempt: _Attempt
+    value: object
+    row: MessageRow
+    promises: list[_Promise]
+
+    def is_allowed(self, quorum: int) -> bool:
+        """Return whether some quorum of the promises reports nothing, or has this value under its highest ballot.
+
+        The proposer may have received more promises than it needed, and we do not know which of them it used. So we
+        count every acceptor that can be part of such a quorum. For example, n1 reports "x" under ballot 3, n2 reports
+        "y" under ballot 2, and n3 reports nothing. With a quorum of two, "y" is allowed, because n2 and n3 suffice.
+
+        If an acceptor promised twice, the proposer may have used either answer.
+        """
+        value_key = json_key(self.value)
+        matching = [promise for promise in self.promises if json_key(promise.accepted_value) == value_key]
+        ballots = [promise.accepted_ballot for promise in matching if promise.accepted_ballot is not None]
+        highest = max(ballots, default=())  # The empty tuple is below every ballot.
+        overruled = [
+            promise for promise in self.promises if promise.accepted_ballot is None or promise.accepted_ballot < highest
+        ]
+        return len({promise.acceptor for promise in matching + overruled}) >= quorum
+
+    def violation(self, quorum: int) -> CheckResult:
+        proposed = f"{self.attempt.proposer} proposed {value_text(self.value)}"
+        ballot = ballot_text(self.attempt.ballot)
+        count = len({promise.acceptor for promise in self.promises})
+        if count < quorum:
+            why = f"{proposed} under {ballot} with {count} of {quorum} required promises."
+        else:
+            why = f"{proposed} with ballot {ballot}, but no quorum of promises allows it."
+        text = f"{proposed} under ballot {ballot}"
+        sent = timed_evidence(text, self.row.time, messages=(self.row.id,))
+        return violated(why, *(promise.evidence() for promise in self.promises), sent)
+
+
+def _proposals_in_messages(recording: Recording) -> Iterator[_Proposal]:
+    """Yield each proposal, with the promises that its proposer had received.
+
+    We read the message log and not the proposer's events, because a faulty proposer may ignore a promise. The log has
+    one row when a message is sent and another when it is delivered. Only the first has the body.
+    """
+    acceptors = hosts_of(recording, "acceptor")
+    in_transit: dict[int, _Promise] = {}  # By the ID in the message log.
+    delivered: defaultdict[_Attempt, list[_Promise]] = defaultdict(list)
+    seen: set[tuple[_Attempt, bytes]] = set()  # A proposer sends each `accept` to all acceptors, and may repeat it.
+    for row in recording.messages():
+        if row.status == "sent" and row.type == "promise" and row.process in acceptors:
+            in_transit[row.id] = _Promise.from_row(row)
+        elif row.status == "delivered" and (promise := in_transit.pop(row.id, None)):
+            delivered[promise.attempt].append(promise._replace(delivered_ns=row.time))
+        elif row.status == "sent" and row.type == "accept":
+            body = msgspec.json.decode(row.body)
+            attempt = _Attempt(row.process, body.get("slot", 0), as_ballot(body["ballot"]))
+            value = body.get("value")
+            if (attempt, json_key(value)) not in seen:
+                seen.add((attempt, json_key(value)))
+                yield _Proposal(attempt, value, row, list(delivered[attempt]))

@@ -1,0 +1,321 @@
+"""Checks for one replicated account: acknowledged entries survive, answers are consistent, and no money is paid twice.
+
+An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `place`, the number
+of entries so far. At the end of the run, clients ask each node for its *final statement*, which lists all entries in
+order. If that order fits every answer and real time, it is a linearization (M. Herlihy, J. Wing, "Linearizability",
+1990). So these checks need not search for an order.
+
+For example, with an opening balance of 100:
+
+    deposit 10    balance 110, place 1
+    deposit 5     balance 105, place 1    violation: the statement [+10, +5] has 110 at place 1
+
+One check, `acknowledged-copied`, reads the nodes' reports of what they have saved instead of the statement.
+"""
+
+from collections import defaultdict, deque
+from collections.abc import Iterator
+from itertools import accumulate
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.event_types.consensus import Ballot
+from chaosctl.analysis.history.event_types.storage import Discarded, EntriesSaved
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+
+ENTRY_OPERATIONS = ("deposit", "withdraw")
+MAX_SHOWN_LOST_ENTRIES = 5
+
+
+class AcknowledgedKept:
+    """Every acknowledged deposit and withdrawal is in the final statement of every node."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        statements = _final_statements(recording)
+        acknowledged = _acknowledged_calls(recording)
+        if not statements:
+            return too_few_operations(recording, "No client received a final statement.")
+        if not acknowledged:
+            return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
+
+        for statement in statements:
+            listed = set(statement.entries)
+            lost = [call for call in acknowledged if _entry_of(call) not in listed]
+            if lost:
+                return _report_lost_entries(recording, statement, lost, len(acknowledged))
+        return passed("The final statement lists all acknowledged entries.", acknowledged=len(acknowledged))
+
+
+class AcknowledgedCopied:
+    """Clients get an acknowledgement only after enough nodes have saved the deposit or withdrawal.
+
+    Otherwise a crash of one node could lose it. The nodes report what they have saved, so no crash is needed.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("events:accepted",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        acknowledged = _acknowledged_calls(recording)
+        if not acknowledged:
+            return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
+
+        required = _required_replicas(recording)
+        saves = deque(events_of(recording, EntriesSaved))
+        # Replay the saves up to each acknowledgement, to see what the nodes had on disk at that moment.
+        saved_counts: _SavedCounts = defaultdict(dict)
+        for call in sorted(acknowledged, key=lambda call: call.last.time):
+            while saves and saves[0].time <= call.last.time:
+                save = saves.popleft()
+                saved_counts[save.ballot][save.node] = save.count
+            if all(replicas < required for replicas in _replicas_by_ballot(saved_counts, _place(call))):
+                nodes = count_text(max(_replicas_by_ballot(saved_counts, _place(call)), default=0), "node")
+                why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had saved it."
+                return violated(why, _acknowledgement_evidence(call))
+        return passed("Enough nodes had saved every acknowledged entry.", acknowledged=len(acknowledged))
+
+
+class StatementOrder:
+    """Every answer fits the order of the final statement: the account was linearizable."""
+
+    needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        opening = recording.info.int_option("opening")
+        statements = _final_statements(recording)
+        if not statements:
+            return too_few_operations(recording, "No client received a final statement.")
+        if opening is None:
+            return too_few_operations(recording, "The opening balance is not declared.")
+
+        longest = max(statements, key=lambda statement: len(statement.entries))
+        violations = [
+            *_find_inconsistent_statements(statements, longest),
+            *_find_inconsistent_answers(recording, longest, opening),
+            *_find_refused_but_listed(recording, longest),
+        ]
+        if violations:
+            return violated(violations[0].why, *violations[0].evidence, problems=len(violations))
+        return passed("The final statement matches every answer.", entries=len(longest.entries))
+
+
+class NeverOverdrawn:
+    """Clients never withdraw more than the opening balance and all deposits."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:withdraw",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        opening = recording.info.int_option("opening")
+        if opening is None:
+            return not_applicable(recording, "The opening balance is not declared.")
+
+        # Count in the system's favour: a deposit without an answer may have arrived, a withdrawal may not have.
+        deposits = [call for call in calls_of(recording, "deposit") if call.outcome != "fail"]
+        withdrawals = sorted(successful_calls(recording, "withdraw"), key=lambda call: call.last.time)
+        available = opening + sum(map(_amount, deposits))
+        withdrawn = sum(map(_amount, withdrawals))
+        if withdrawn <= available:
+            return passed("Clients withdrew no more than the account held.", withdrawn=withdrawn, available=available)
+
+        running_totals = accumulate(map(_amount, withdrawals))
+        uncovered = [
+            operation_evidence(call.last, f"{call.last.node} paid {_entry_text(call)}: {_amount(call)}")
+            for call, total in zip(withdrawals, running_totals, strict=True)
+            if total > available
+        ]
+        why = f"Clients withdrew {withdrawn}, but opening balance and deposits add up to only {available}."
+        return violated(why, *uncovered[:MAX_EXAMPLES], withdrawn=withdrawn, available=available)
+
+
+# Entries and statements.
+
+
+class _Entry(NamedTuple):
+    """A deposit or a withdrawal."""
+
+    number: int
+    change: int
+    """Negative for a withdrawal."""
+
+
+class _Statement(NamedTuple):
+    """A node's final list of all entries, in order."""
+
+    call: Call
+    entries: list[_Entry]
+
+    def evidence(self) -> Evidence:
+        text = f"{self.call.last.node} returned the final statement with {_entry_count_text(len(self.entries))}"
+        return operation_evidence(self.call.last, text)
+
+
+def _entry_of(call: Call) -> _Entry:
+    number = int(call.invoked.value["number"])
+    sign = 1 if call.invoked.f == "deposit" else -1
+    return _Entry(number, sign * _amount(call))
+
+
+def _amount(call: Call) -> int:
+    return int(call.invoked.value["amount"])
+
+
+def _place(call: Call) -> int:
+    """Return how many entries the account had, according to an answer."""
+    return int(call.result["place"])
+
+
+def _final_statements(recording: Recording) -> list[_Statement]:
+    return [
+        _Statement(call, [_Entry(int(number), int(change)) for number, change in call.result])
+        for call in successful_calls(recording, "statement", final=True)
+    ]
+
+
+def _acknowledged_calls(recording: Recording) -> list[Call]:
+    return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
+
+
+# Lost and unsaved entries.
+
+
+_SavedCounts = dict[Ballot, dict[str, int]]
+"""How many entries each node has saved, by ballot and then by node. Each new leader has a new ballot."""
+
+
+def _report_lost_entries(
+    recording: Recording, statement: _Statement, lost: list[Call], acknowledged_count: int
+) -> CheckResult:
+    entries_are = "entry is" if len(lost) == 1 else "entries are"
+    return violated(
+        f"{len(lost)} acknowledged account {entries_are} missing from the final statement.",
+        *map(_acknowledgement_evidence, lost[:MAX_SHOWN_LOST_ENTRIES]),
+        *_discard_evidence(recording, _entry_of(lost[0])),
+        statement.evidence(),
+        lost=len(lost),
+        acknowledged=acknowledged_count,
+    )
+
+
+def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
+    """Name the first node that reported dropping this entry, if one did."""
+    for event in events_of(recording, Discarded):
+        if entry.number in event.numbers:
+            discarded = _entry_count_text(len(event.numbers))
+            return [event_evidence(event, f"adopted the account of another node and discarded {discarded} of its own")]
+    return []
+
+
+def _replicas_by_ballot(saved_counts: _SavedCounts, place: int) -> Iterator[int]:
+    """Yield how many nodes have saved the entry at `place` under each ballot. The newest, which is likeliest, is first.
+
+    Saves under different ballots do not add up, because two leaders may have put different entries at that place.
+    """
+    for count_by_node in reversed(saved_counts.values()):
+        yield sum(saved_count >= place for saved_count in count_by_node.values())
+
+
+def _required_replicas(recording: Recording) -> int:
+    """Return how many nodes must have saved an entry before a client gets the acknowledgement.
+
+    The option `rule` says which group of nodes may go on working in a partition. With "none" every group may, even a
+    single node. Otherwise a group needs a majority, or exactly half of the nodes including one designated node, the
+    tie-breaker. So the smallest working group has 2 of 3 nodes, or 2 of 4.
+    """
+    if recording.info.options.get("rule") == "none":
+        return 1
+    return (len(recording.info.nodes) + 1) // 2
+
+
+# Answers that contradict the final statement.
+
+
+def _find_inconsistent_statements(statements: list[_Statement], longest: _Statement) -> Iterator[CheckResult]:
+    """Find statements that are not a prefix of the longest one, or that repeat an entry."""
+    for statement in statements:
+        if statement.entries != longest.entries[: len(statement.entries)]:
+            yield violated("The final statements of two nodes differ.", statement.evidence(), longest.evidence())
+        if len({entry.number for entry in statement.entries}) < len(statement.entries):
+            yield violated("The final statement lists an entry twice.", statement.evidence())
+
+
+def _find_inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
+    """Find answers with a balance that the statement contradicts, or with a place that real time contradicts."""
+    balances = list(accumulate((entry.change for entry in statement.entries), initial=opening))
+    answers = _acknowledged_calls(recording) + successful_calls(recording, "balance")
+    advancing_answers: list[Call] = []  # Those that had a higher place than all before them.
+    for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
+        yield from _find_wrong_balance(call, balances, statement)
+        yield from _find_stale_place(call, advancing_answers)
+        if not advancing_answers or _place(call) > _place(advancing_answers[-1]):
+            advancing_answers.append(call)
+
+
+def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
+    """Compare an answer with `balances`, which has the statement's balance at each place."""
+    place = _place(call)
+    balance = int(call.result["balance"])
+    if place >= len(balances):
+        contradiction = f"ends with entry {len(balances) - 1}"
+    elif balances[place] != balance:
+        contradiction = f"gives {balances[place]}"
+    else:
+        return
+    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {contradiction}."
+    yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
+
+
+def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
+    """Compare an answer with the highest place that any client had received before its request.
+
+    Once a client has seen place 5, a later read must see at least place 5, and a later deposit must get at least 6.
+    The places in `advancing_answers` ascend, so the last answer before the request has the highest one.
+    """
+    entries_seen = _place(call)
+    if call.invoked.f in ENTRY_OPERATIONS:
+        entries_seen -= 1  # The place includes the call's own entry.
+    preceding = (answer for answer in reversed(advancing_answers) if answer.last.time < call.invoked.time)
+    earlier = next(preceding, None)
+    if earlier and entries_seen < _place(earlier):
+        yield violated(
+            f"An answer is older than an earlier answer: {_answer_text(call)}.",
+            operation_evidence(earlier.last, _answer_text(earlier)),
+            operation_evidence(call.last, _answer_text(call)),
+        )
+
+
+def _find_refused_but_listed(recording: Recording, statement: _Statement) -> Iterator[CheckResult]:
+    """Find entries that a node refused, but that took effect."""
+    listed = {entry.number for entry in statement.entries}
+    for call in calls_of(recording):
+        if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "fail" and _entry_of(call).number in listed:
+            refusal = f"{call.last.node} refused {_entry_text(call)}"
+            why = f"{refusal}, but the final statement lists it."
+            yield violated(why, operation_evidence(call.last, refusal), statement.evidence())
+
+
+# Wording.
+
+
+def _acknowledgement_evidence(call: Call) -> Evidence:
+    return operation_evidence(call.last, f"{call.last.node} acknowledged {_entry_text(call)}")
+
+
+def _answer_text(call: Call) -> str:
+    action = "returned" if call.invoked.f == "balance" else f"acknowledged {_entry_text(call)} and returned"
+    return f"{call.last.node} {action} balance {call.result['balance']} after entry {_place(call)}"
+
+
+def _entry_text(call: Call) -> str:
+    noun = "deposit" if call.invoked.f == "deposit" else "withdrawal"
+    return f"{noun} {_entry_of(call).number}"
+
+
+def _entry_count_text(count: int) -> str:
+    return "1 entry" if count == 1 else f"{count} entries"

@@ -1,0 +1,94 @@
+"""The check `discarded-for-good`: data that a replica has given up does not come back.
+
+A replica gives up data in two ways, and reports both:
+
+- It stores a newer version of a key. It must not store the older one again.
+- It discards writes, as an old primary does when it follows a new one. No later read may return them.
+"""
+
+from collections import defaultdict
+from typing import ClassVar, NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
+from chaosctl.analysis.checks.sentences import read_summary
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.storage import Discarded, Stored
+from chaosctl.analysis.history.events import events_of, incarnation_of, json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.registers import KeyValue
+from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+
+
+class DiscardedForGood:
+    """What a replica has replaced or discarded does not come back.
+
+    Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        violation = _find_revived_version(recording) or _find_revived_write(recording)
+        return violation or passed("Nothing that a replica replaced or discarded came back.")
+
+
+class _StoredKey(NamedTuple):
+    """A key on one node, from one start of its process to the next.
+
+    A crash may lose the newest versions, and then an older one rightly comes back. So a restart begins a new history.
+    """
+
+    node: str
+    incarnation: int
+    key: str
+
+
+def _find_revived_version(recording: Recording) -> CheckResult | None:
+    """Find a replica that stored a version of a key again after it had stored another one."""
+    current: dict[_StoredKey, bytes] = {}
+    replaced: defaultdict[_StoredKey, set[bytes]] = defaultdict(set)
+    for event in events_of(recording, Stored):
+        stored_key = _StoredKey(event.node, incarnation_of(event), str(event.key))
+        version = json_key(event.version)
+        if version in replaced[stored_key]:
+            why = f"{event.node} returned to a version of key {event.key} that it had replaced."
+            return violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
+        if stored_key in current and current[stored_key] != version:
+            replaced[stored_key].add(current[stored_key])
+        current[stored_key] = version
+    return None
+
+
+def _find_revived_write(recording: Recording) -> CheckResult | None:
+    """Find a read that began after a write was discarded, and returned it."""
+    for event in events_of(recording, Discarded):
+        if not event.values:
+            continue
+        discarded = {_hashable_write(key, value) for key, value in event.values}
+        # If the same write was also sent to another node, that node may rightly have applied it.
+        discarded -= _writes_sent_to_others(recording, event.node)
+
+        for read in calls_of(recording, "read"):  # A successful read has the result [key, value].
+            if read.invoked.time > event.time and read.result and _hashable_write(*read.result) in discarded:
+                return violated(
+                    f"{event.node} had discarded a write, but {read_summary(read)}.",
+                    event_evidence(event, "discarded it"),
+                    operation_evidence(read.last, read_summary(read)),
+                )
+    return None
+
+
+def _writes_sent_to_others(recording: Recording, node: str) -> set[KeyValue]:
+    """Return the key and value of each write request that went to another node than this one."""
+    writes = set()
+    for row in recording.messages():
+        if row.type == "write" and row.dest != node:
+            body = msgspec.json.decode(row.body)
+            writes.add(_hashable_write(body["key"], body["value"]))
+    return writes
+
+
+def _hashable_write(key: object, value: object) -> KeyValue:
+    return str(key), json_key(value)

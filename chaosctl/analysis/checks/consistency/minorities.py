@@ -1,0 +1,99 @@
+"""The check `minority-silent`: during a partition, a side without a majority completes no operation.
+
+A system that chooses consistency must stop serving there, because the other side may have elected a new leader:
+
+    n1 n2 | n3 n4 n5    a write that starts and succeeds on n1 during the partition is a violation
+
+If leaders hold leases, the check allows the minority to serve until a lease from before the partition has expired.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from typing import ClassVar, NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.evidence import client_name, operation_evidence
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.support.units import NS_PER_S
+
+
+class MinoritySilent:
+    """A side of a partition without a majority completes no operation that starts there.
+
+    Only nodes that vote count. With `tie_breaker`, half of them is enough on the side of that node. A leader may use a
+    lease that it got before the partition.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        sides = list(_minority_sides(recording))
+        calls = sorted(calls_of(recording), key=_sent_ns)
+        request_count = 0
+        for side in sides:
+            for call in side.received(calls):
+                request_count += 1
+                # An answer after the partition has ended is fine: the node could reach a majority again.
+                if call.outcome == "ok" and call.last.time < side.end_ns:
+                    return _report_minority_answer(recording, call, side)
+
+        # A built-in pattern passes a run that never had a minority. In all other cases, a pass needs a request to one.
+        needs_request = bool(sides) or not recording.info.pattern
+        if needs_request and not request_count:
+            # The lease must expire first. After that, clients get one second to send requests.
+            advice = f"Cut off a minority for at least {1 + recording.info.lingers:g} s."
+            return untested(f"Clients sent no operation to a side without a majority. {advice}")
+        return passed("No side without a majority completed an operation.", sides=len(sides), asked=request_count)
+
+
+class _Minority(NamedTuple):
+    """One side of a partition, and the time in which it must not serve."""
+
+    nodes: set[str]
+    start_ns: int
+    end_ns: int
+    fault_occurrence: int
+    """Identifies the partition among the faults of the run, so that the evidence can cite it."""
+
+    def received(self, calls: list[Call]) -> list[Call]:
+        """Return those of the sorted calls that began in this time, and were not retried on the other side."""
+        first = bisect_right(calls, self.start_ns, key=_sent_ns)
+        stop = bisect_left(calls, self.end_ns, key=_sent_ns)
+        return [call for call in calls[first:stop] if call.nodes <= self.nodes]
+
+
+def _sent_ns(call: Call) -> int:
+    return call.invoked.time
+
+
+def _minority_sides(recording: Recording) -> Iterator[_Minority]:
+    """Yield the sides of each partition that have fewer voters than the rest, or as many and no tie-breaker."""
+    info = recording.info
+    voters = set(info.members or info.nodes)
+    for fault in fault_periods(recording, info.end_ns):
+        # A lease from before the partition may be valid for `lingers` more seconds. Until then, a minority may serve.
+        start_ns = fault.start_ns + round(info.lingers * NS_PER_S)
+        is_partition = len(fault.row.groups) >= 2
+        if not is_partition or start_ns >= fault.end_ns:
+            continue
+        for group in fault.row.groups:
+            inside = len(voters.intersection(group))
+            outside = len(voters.difference(group))
+            loses_tie = inside == outside and info.options.get("tie_breaker") not in group
+            if inside < outside or loses_tie:
+                yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence)
+
+
+def _report_minority_answer(recording: Recording, call: Call, side: _Minority) -> CheckResult:
+    request = call.invoked
+    size = f"{len(side.nodes)} of {len(recording.info.nodes)} nodes"
+    sent = operation_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")
+    return violated(
+        f"{call.last.node} completed an operation although its side of the partition had no majority ({size}).",
+        replace(sent, faults=(side.fault_occurrence,)),
+        operation_evidence(call.last, f"{call.last.node} completed it"),
+    )

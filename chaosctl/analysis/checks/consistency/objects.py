@@ -1,0 +1,167 @@
+"""Splits a history into independent objects, so that a check can judge each object on its own.
+
+An *object* is one register, queue, set or mutex. Its *model* says how it behaves without concurrency. A history has no
+field for the object of an operation. Instead, the object is part of the operation's value, in one of these layouts:
+
+    layout           operations                                 objects
+    BARE             write 5, read 5                            "the register"
+    KEYED            write ["x", 5], read ["y", 3]              "x" and "y"
+    ONE_MUTEX        acquire, release                           "the mutex"
+    NAMED_MUTEXES    acquire "a", acquire "b"                   "a" and "b"
+    TRANSACTIONS     txn [["w", "x", 5], ["r", "y", 3]]         "x, y", because one transaction uses both
+
+`layout_of` decides which layout a history has, and `objects_of` groups its calls accordingly.
+"""
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Sequence
+from enum import Enum, auto
+from typing import Any
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
+from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.history.registers import is_key_value_pair
+
+ObjectKey = Hashable
+"""The key of an object in the history, or a name such as "the register" if it has none."""
+
+Objects = dict[ObjectKey, list[Call]]
+"""The calls of each object."""
+
+
+# Which layout a history has.
+
+
+class Layout(Enum):
+    """How the value of an operation names its object. The table above has an example of each."""
+
+    BARE = auto()
+    KEYED = auto()
+    ONE_MUTEX = auto()
+    NAMED_MUTEXES = auto()
+    TRANSACTIONS = auto()
+
+
+def layout_of(calls: Iterable[Call], model: Model) -> Layout:
+    """Return the layout of a history. The user can state it with `model.keyed`. If that is None, we guess."""
+    if isinstance(model, MultiRegister):
+        return Layout.TRANSACTIONS
+    if isinstance(model, Mutex):
+        return Layout.NAMED_MUTEXES if values_name_mutexes(calls, model) else Layout.ONE_MUTEX
+    is_keyed = arguments_look_keyed(calls) if model.keyed is None else model.keyed
+    return Layout.KEYED if is_keyed else Layout.BARE
+
+
+def has_keys(calls: Iterable[Call], model: Model) -> bool:
+    """Return whether the value of every operation is `[key, value]`."""
+    return layout_of(calls, model) is Layout.KEYED
+
+
+def arguments_look_keyed(calls: Iterable[Call]) -> bool:
+    """Return whether every argument has the shape `[key, value]`. This is a guess: a bare value may be a pair too."""
+    for call in calls:
+        argument = call.invoked.value
+        if not is_key_value_pair(argument):
+            return False
+        # A compare-and-set without a key is a pair already: [old, new]. With a key, it is [key, [old, new]].
+        if call.invoked.f == "cas" and not is_key_value_pair(argument[1]):
+            return False
+    return True
+
+
+def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
+    """Return whether the value of `acquire "a"` is the name of a mutex. It could also be the name of the client.
+
+    Several processes compete for a mutex, but each has a name of its own. So we guess that values name mutexes if every
+    operation has one, and two processes use the same.
+    """
+    if isinstance(model, OwnerAwareMutex):
+        return False  # Its values are always [owner, token].
+    if model.keyed is not None:
+        return model.keyed
+
+    processes_by_value: dict[Hashable, set[int]] = defaultdict(set)
+    for call in calls:
+        processes_by_value[hashable(call.invoked.value)].add(call.invoked.process)
+    if None in processes_by_value:
+        return False
+    return any(len(processes) > 1 for processes in processes_by_value.values())
+
+
+# The calls of each object.
+
+
+def objects_of(calls: list[Call], model: Model) -> Objects:
+    """Group calls by their object. The calls keep their order, and their values keep the key."""
+    match layout_of(calls, model):
+        case Layout.BARE:
+            return {f"the {type(model).__name__.lower()}": calls}
+        case Layout.KEYED:
+            keys = [hashable(call.invoked.value[0]) for call in calls]
+        case Layout.ONE_MUTEX:
+            keys = [None] * len(calls)
+        case Layout.NAMED_MUTEXES:
+            keys = [hashable(call.invoked.value) for call in calls]
+        case Layout.TRANSACTIONS:
+            keys = _register_group_names(calls)
+
+    objects: Objects = {}
+    for key, call in zip(keys, calls, strict=True):
+        objects.setdefault("the mutex" if key is None else key, []).append(call)
+    return objects
+
+
+def split_by_key(recording: Recording, model: Model) -> dict[ObjectKey, Recording]:
+    """Split a KEYED recording into one BARE recording per object, for checks that know nothing of keys."""
+    recordings = {}
+    for key, calls in objects_of(calls_of(recording), model).items():
+        rows = [_without_key(row) for call in calls for row in call.rows]
+        rows.sort(key=lambda row: row.index)
+        info = replace(recording.info, initial=recording.info.initial_value(key), initial_by_key={})
+        recordings[key] = Recording(info, rows, faults=recording.faults)
+    return recordings
+
+
+def _without_key(row: Operation) -> Operation:
+    """Return a row with its bare value. A completion that does not repeat `[key, value]` gets the value None."""
+    return replace(row, value=row.value[1] if is_key_value_pair(row.value) else None)
+
+
+# Transactions: registers that are used together form one object.
+
+
+def registers_of(transaction: Call) -> list[Any]:
+    """Return the keys that a transaction uses. Its argument is a list of ["r" or "w", key, value]."""
+    return [part[1] for part in transaction.invoked.value or ()]
+
+
+def _register_group_names(transactions: Sequence[Call]) -> list[str]:
+    """Return the name of each transaction's object, such as "x, y".
+
+    If one transaction uses x and y, and another uses y and z, both act on the object "x, y, z". A union-find structure
+    forms these groups: each register points to a parent, and all registers of a group lead to the same root.
+    """
+    parent: dict[Hashable, Hashable] = {}
+
+    def find_root(register: Hashable) -> Hashable:
+        while parent[register] != register:
+            parent[register] = parent[parent[register]]  # Shorten the path, so that the next search is faster.
+            register = parent[register]
+        return register
+
+    register_lists = [list(map(hashable, registers_of(transaction))) for transaction in transactions]
+    for registers in register_lists:
+        for register in registers:
+            parent.setdefault(register, register)  # A new register starts as a group of its own.
+            parent[find_root(register)] = find_root(registers[0])
+
+    members_by_root: dict[Hashable, list[str]] = defaultdict(list)
+    for register in parent:
+        members_by_root[find_root(register)].append(str(register))
+    name_by_root = {root: ", ".join(sorted(members)) for root, members in members_by_root.items()}
+    return [name_by_root[find_root(registers[0])] if registers else "nothing" for registers in register_lists]

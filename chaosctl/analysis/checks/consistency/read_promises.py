@@ -1,0 +1,143 @@
+"""Checks of what a key-value service promises about its reads (`expect.promise`): cached, or eventually consistent.
+
+A *miss* is a read that finds no value, and a *hit* is one that finds a value. Suppose that one node has acknowledged a
+write of 1 and then a write of 2 to the same key. A later read is judged like this:
+
+    result     `cache-reads`    `eventual-reads`
+    2          allowed          allowed
+    1          violation        allowed before the final reads
+    nothing    allowed          allowed before the final reads
+    3          violation        violation
+
+The *final reads* come at the end of the run, when the nodes have had time to exchange all writes.
+The argument of a write and the result of a read are [key, value].
+"""
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+from dataclasses import replace
+from typing import ClassVar
+
+from chaosctl.analysis.checks.check import overdue_in_final_read
+from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.linearizability.linearizable import Linearizable
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.events import json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed, violated
+
+_Writes = defaultdict[Hashable, dict[bytes, list[Call]]]
+"""The writes that may have taken effect, by key and by the JSON of their value, oldest first."""
+
+
+class CacheReads:
+    """A read may find nothing at any time. All other answers are linearizable."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Check the history without its misses.
+
+        A refused compare-and-set (cas) is left out too, because it may have failed on a miss.
+        """
+        misses = [call for call in successful_calls(recording, "read") if _is_miss(call)]
+        misses += [call for call in calls_of(recording, "cas") if call.outcome == "fail"]
+        ignored_rows = {row.index for call in misses for row in call.rows}
+        rows = [row for row in recording.operations if row.index not in ignored_rows]
+        return Linearizable().judge(replace(recording, operations=rows))
+
+
+class EventualReads:
+    """Reads return only written values. At the end all nodes agree, and no key is lost or has gone back.
+
+    Of writes through different nodes, any may win. For a cache, only the first sentence applies.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        writes = _writes_by_key(recording)
+        hits = [read for read in successful_calls(recording, "read") if not _is_miss(read)]
+        for read in hits:
+            if not _was_written(read, writes):
+                return _report_wrong_read(read, "no client had written that")
+
+        # A cache may drop any key at any time, so its final reads need not agree.
+        if "cache" not in recording.info.promises:
+            finals = successful_calls(recording, "read", final=True)
+            if not finals:
+                return too_few_final_reads(recording, "No final read was answered.")
+            if finding := most_severe(_final_read_violations(finals, writes)):
+                # The nodes may still have been exchanging writes, so this fails only if they had enough time.
+                return overdue_in_final_read(recording, finals[0], recording.info.end_ns, finding)
+
+        if not hits:
+            return too_few_operations(recording, "No read found a value.")
+        return passed("Every read returned a value that the promise allows.", reads=len(hits))
+
+
+def _is_miss(read: Call) -> bool:
+    _key, value = read.result
+    return value is None
+
+
+def _was_written(read: Call, writes: _Writes) -> bool:
+    """Return whether a client had sent a write of the returned value before the read ended."""
+    key, value = read.result
+    return any(write.invoked.index <= read.last.index for write in writes[key].get(json_key(value), ()))
+
+
+def _writes_by_key(recording: Recording) -> _Writes:
+    writes: _Writes = defaultdict(dict)
+    for call in calls_of(recording):
+        if call.invoked.f != "read" and call.outcome != "fail":
+            key, value = call.invoked.value
+            new_value = value[1] if call.invoked.f == "cas" else value  # A cas has [old, new].
+            writes[key].setdefault(json_key(new_value), []).append(call)
+    return writes
+
+
+def _final_read_violations(finals: list[Call], writes: _Writes) -> Iterator[CheckResult]:
+    """Yield the final reads that disagree with another node, or that lack a newer acknowledged write."""
+    first_reads: dict[Hashable, Call] = {}
+    for read in finals:
+        key, value = read.result
+        first_read = first_reads.setdefault(key, read)
+        if first_read.result != read.result:
+            yield _report_wrong_read(
+                read, f"{first_read.last.node} returned {value_text(first_read.result[1])} at the end"
+            )
+        if objection := _describe_newer_write(writes[key], value):
+            yield _report_wrong_read(read, objection)
+
+
+def _describe_newer_write(writes_by_value: dict[bytes, list[Call]], final_value: object) -> str | None:
+    """Name an acknowledged write that is newer than every write of `final_value`, or return None if there is none.
+
+    If the final read found nothing, no write has that value, and any acknowledged write is newer.
+    """
+    winners = writes_by_value.get(json_key(final_value), [])
+    for value_json, writes in writes_by_value.items():
+        for write in writes:
+            if write.outcome == "ok" and all(_must_replace(write, winner) for winner in reversed(winners)):
+                return f"{write.last.node} had acknowledged the newer value {value_json.decode()}"
+    return None
+
+
+def _must_replace(write: Call, winner: Call) -> bool:
+    """Return whether an acknowledged write is certainly newer than `winner`, whose value a final read returned.
+
+    We know the order only if one node acknowledged the winner and then received the write. Between writes through
+    different nodes, the store may choose.
+    """
+    is_same_node = write.last.node == winner.last.node
+    return winner.outcome == "ok" and is_same_node and write.invoked.index > winner.last.index
+
+
+def _report_wrong_read(read: Call, objection: str) -> CheckResult:
+    key, value = read.result
+    answer = f"{read.last.node} returned {value_text(value)} for key {value_text(key)}"
+    return violated(f"{answer}, but {objection}.", operation_evidence(read.last, answer))

@@ -1,0 +1,231 @@
+"""The four session guarantees: read your writes, monotonic reads, monotonic writes, and writes follow reads.
+
+D. Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994), section 3. A session is the sequence
+of operations of one process. Clients cannot see how a store orders its versions, so the checks assume only what holds
+in every order:
+
+- The initial value is the oldest version.
+- A process's later write of a key is newer than its earlier one.
+- A version that a session saw replaced is older than its replacement.
+
+In these violations, A, B and C are sessions, and x and y start at 0:
+
+    read your writes       A writes x = 1 and reads x = 0.
+    monotonic reads        A writes x = 1. B reads x = 1 and then x = 0.
+    monotonic writes       A writes x = 1 and y = 1. B reads y = 1 and then x = 0.
+    writes follow reads    A writes x = 1. B reads x = 1 and writes y = 1. C reads y = 1 and then x = 0.
+"""
+
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass, field
+from typing import ClassVar, Literal, NamedTuple
+
+from chaosctl.analysis.checks.consistency.session_history import Access, Session, Version, session_history, split_key
+from chaosctl.analysis.checks.evidence import count_text, operation_evidence
+from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
+from chaosctl.analysis.checks.sentences import call_text
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+
+
+class SessionGuarantee:
+    """Base class of the four checks."""
+
+    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+    guarantee_text: ClassVar[str]
+
+    def __init__(self, model: Model | None = None) -> None:
+        self._model = model
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if self._model is not None and not isinstance(self._model, Register | KeyValue):
+            return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
+        history = session_history(recording, self._model or Register())
+
+        read_count = 0
+        for violation in self.judge_reads(history.sessions):
+            if violation:
+                return violation
+            read_count += 1
+        if not read_count:
+            why = "Nothing was compared: no read came after anything that it had to show."
+            return too_few_operations(recording, why)
+        why = f"{count_text(read_count, 'read')} compared: {self.guarantee_text}."
+        return passed(why, reads=read_count, ambiguous=history.ambiguous_count)
+
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        """Yield one item per read that the guarantee constrains: its violation, or None if the read is right.
+
+        `judge` counts the items, because a history without any such read proves nothing.
+        """
+        raise NotImplementedError
+
+
+class ReadYourWrites(SessionGuarantee):
+    """A client reads its own acknowledged writes, or newer values."""
+
+    guarantee_text = "every process read its own writes"
+
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        for session in sessions:
+            own_writes = _LowerBounds()
+            for access in session:
+                if access.is_write:
+                    own_writes.add(access.key, access.versions[0], (access.call,))
+                elif access.key in own_writes.by_key:
+                    yield _judge_read(access, own_writes.witnesses_against(access), "which is older than its own write")
+
+
+class MonotonicReads(SessionGuarantee):
+    """A client never reads an older value than before."""
+
+    guarantee_text = "no process read anything older than before"
+
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        for session in sessions:
+            yield from self._judge_session([access for access in session if not access.is_write])
+
+    def _judge_session(self, reads: list[Access]) -> Iterator[CheckResult | None]:
+        """Check that no read falls behind an earlier one, or returns to a version that the session saw replaced.
+
+        The second rule covers versions of different writers, whose order we do not know. If a session reads 1, 2 and
+        then 1 again, one of its reads went back, whichever version is newer. Reads with siblings show no such order.
+        """
+        seen = _LowerBounds()
+        replaced: dict[tuple[Hashable, Version], _Witnesses] = {}  # The two reads that showed each replacement.
+        last_reads: dict[Hashable, Access] = {}
+        for read in reads:
+            previous = last_reads.get(read.key)
+            if previous is not None:
+                witnesses = seen.witnesses_against(read)
+                if not witnesses and not read.has_siblings:
+                    witnesses = replaced.get((read.key, read.versions[0]), ())
+                yield _judge_read(read, witnesses, "which is older than its earlier read")
+
+                if previous.versions != read.versions and not previous.has_siblings and not read.has_siblings:
+                    replaced.setdefault((read.key, previous.versions[0]), (previous.call, read.call))
+
+            for version in read.versions:
+                seen.add(read.key, version, (read.call,))
+            last_reads[read.key] = read
+
+
+class MonotonicWrites(SessionGuarantee):
+    """If you see a write of a client, you also see its earlier writes."""
+
+    guarantee_text = "every process's writes were seen in its order"
+
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        dependencies_by_write = _dependencies_of_writes(sessions, on="writes")
+        yield from _judge_dependent_reads(
+            sessions, dependencies_by_write, "although it had seen a later write of the same client"
+        )
+
+
+class WritesFollowReads(SessionGuarantee):
+    """If you see a write, you also see what its writer had read before."""
+
+    guarantee_text = "every write was seen after what its writer had read"
+
+    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+        dependencies_by_write = _dependencies_of_writes(sessions, on="reads")
+        yield from _judge_dependent_reads(
+            sessions, dependencies_by_write, "although it had seen a write that followed a newer value"
+        )
+
+
+# What a session must see.
+
+
+_Witnesses = tuple[Call, ...]
+"""The earlier calls that oblige a session to see a version. A report cites them."""
+
+
+class _Bound(NamedTuple):
+    """A version that a session must see."""
+
+    version: Version
+    witnesses: _Witnesses
+
+
+@dataclass
+class _LowerBounds:
+    """The versions that a session's reads must not fall behind, by key and writer.
+
+    A key needs a bound for each writer, because we can compare only the versions of the same writer.
+    """
+
+    by_key: dict[Hashable, dict[int | None, _Bound]] = field(default_factory=dict)
+
+    def add(self, key: Hashable, version: Version, witnesses: _Witnesses) -> None:
+        """Raise the bound for the version's writer."""
+        by_writer = self.by_key.setdefault(key, {})
+        known = by_writer.get(version.process)
+        if known is None or known.version.number < version.number:
+            by_writer[version.process] = _Bound(version, witnesses)
+
+    def witnesses_against(self, access: Access) -> _Witnesses:
+        """Return the witnesses of a bound that the read falls behind, or () if there is none."""
+        for version, witnesses in self.by_key.get(access.key, {}).values():
+            # A read with siblings is stale only if all of them are too old.
+            if all(shown.is_older_than(version) for shown in access.versions):
+                return witnesses
+        return ()
+
+
+class _Dependencies(NamedTuple):
+    """A write, and the accesses of its session that anyone who sees the write must see too."""
+
+    write: Access
+    predecessors: tuple[Access, ...]
+
+
+def _dependencies_of_writes(sessions: list[Session], *, on: Literal["writes", "reads"]) -> dict[Version, _Dependencies]:
+    """Return what each write depends `on`: its session's latest earlier write, or read, of every key."""
+    dependencies_by_write: dict[Version, _Dependencies] = {}
+    for session in sessions:
+        latest: dict[Hashable, Access] = {}
+        for access in session:
+            if access.is_write:
+                dependencies_by_write[access.versions[0]] = _Dependencies(access, tuple(latest.values()))
+            access_type = "writes" if access.is_write else "reads"
+            if access_type == on:
+                latest[access.key] = access
+    return dependencies_by_write
+
+
+def _judge_dependent_reads(
+    sessions: list[Session], dependencies_by_write: dict[Version, _Dependencies], complaint: str
+) -> Iterator[CheckResult | None]:
+    """Check that a session that has seen a write also sees what the write depends on."""
+    for session in sessions:
+        required = _LowerBounds()
+        for access in session:
+            if access.is_write:
+                continue
+            if access.key in required.by_key:
+                yield _judge_read(access, required.witnesses_against(access), complaint)
+            for version in access.versions:
+                if version in dependencies_by_write:
+                    _require_predecessors(required, dependencies_by_write[version], access)
+
+
+def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, read: Access) -> None:
+    """Raise a session's bounds, because `read` has seen the write with these dependencies."""
+    for earlier in dependencies.predecessors:
+        witnesses = (earlier.call, dependencies.write.call, read.call)
+        for version in earlier.versions:
+            required.add(earlier.key, version, witnesses)
+
+
+def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> CheckResult | None:
+    """Report a read as stale if `witnesses` required a newer version. Return None if there are none."""
+    if not witnesses:
+        return None
+    evidence = []
+    for call in (*witnesses, read.call):
+        key, _value = split_key(call.invoked.value, keyed=read.key is not None)
+        evidence.append(operation_evidence(call.last, call_text(call, key)))
+    return violated(f"{call_text(read.call, read.key)}, {complaint}.", *evidence)

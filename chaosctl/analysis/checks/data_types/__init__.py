@@ -1,0 +1,1 @@
+"""Checks for counters, sets, queues, logs, locks and IDs."""

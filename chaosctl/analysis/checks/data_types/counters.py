@@ -1,0 +1,161 @@
+"""Checks for a replicated counter with the operations `add` and `read`.
+
+`counter-sums` asks for eventual consistency. Reads may be stale, but the *final reads*, which chaosctl sends to every
+node at the end, must have every acknowledged add. Unlike Maelstrom's check, it also requires each earlier read to be
+within what the adds so far allow. An add without an answer is *indeterminate*: it may or may not have taken effect.
+
+    add 1: ok    add 2: no answer    a final read may be 1 or 3, but not 2
+
+`counter-current` asks for more: no read may be stale.
+"""
+
+from bisect import bisect_right
+from itertools import accumulate
+from typing import ClassVar
+
+from chaosctl.analysis.checks.check import overdue_in_final_read
+from chaosctl.analysis.checks.data_types.final_reads import (
+    WHY_NO_FINAL_READ,
+    final_reads_of,
+    responder_name,
+    unread_nodes,
+    why_unread,
+)
+from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_final_reads
+from chaosctl.analysis.verdict.result import CheckResult, Rank, passed, untested, violated
+
+MAX_SUMS = 100_000
+"""Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
+
+
+class CounterSums:
+    """Every read of a counter is a possible sum. The final reads contain every acknowledged add.
+
+    Indeterminate adds may be included or not. Failed adds must not be. A read may miss adds that run at the same time.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:add", "f:read", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        adds = [call for call in calls_of(recording) if call.invoked.f == "add" and call.outcome != "fail"]
+        reads = successful_calls(recording, "read")
+        initial = recording.info.initial or 0
+        return _find_read_out_of_bounds(initial, adds, reads) or _judge_final_sums(recording, initial, adds, reads)
+
+
+class CounterCurrent:
+    """A read of a growing counter includes every add that was acknowledged or read before."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:add", "ok:read")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        adds = successful_calls(recording, "add")
+        reads = successful_calls(recording, "read")
+        if any(call.invoked.value < 0 for call in calls_of(recording, "add")):
+            return not_applicable(recording, "This counter can also shrink.")
+        stale_read = _find_stale_read(recording.info.initial or 0, adds, reads)
+        return stale_read or passed("Every read included all earlier adds.", reads=len(reads))
+
+
+def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:
+    """Find a read of a counter outside the range that the adds before its answer allow."""
+    requests = sorted((call.invoked for call in adds), key=lambda row: row.time)
+    # The bounds after 0, 1, 2, ... requests: only the negative adds took effect, or only the positive ones.
+    lows = list(accumulate((min(0, row.value) for row in requests), initial=initial))
+    highs = list(accumulate((max(0, row.value) for row in requests), initial=initial))
+    for read in reads:
+        request_count = bisect_right(requests, read.last.time, key=lambda row: row.time)
+        low = lows[request_count]
+        high = highs[request_count]
+        # Python would compare a JSON `true` as 1, but it is no value of a counter.
+        if isinstance(read.result, bool) or not low <= read.result <= high:
+            answer = value_text(read.result)
+            why = f"a read shows {answer}, and by then all adds made between {low} and {high}"
+            return violated(why, operation_evidence(read.last, f"{responder_name(read)} answered {answer}"))
+    return None
+
+
+def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], reads: list[Call]) -> CheckResult:
+    """Each final read must be the sum of all required adds and some of the optional ones.
+
+    An indeterminate add is optional. So is an add that an *unread* node acknowledged, one that answered no final read.
+    That node may be down and have the only copy, so the add can be missing on the others without being lost.
+    """
+    finals = final_reads_of(recording, adds, reads)
+    unread = unread_nodes(recording, finals)
+    if not finals and not unread:
+        return untested(WHY_NO_FINAL_READ)
+
+    required = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
+    optional = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
+    total = initial + sum(required)
+    possible_sums = _possible_sums(total, optional)
+    counts = {"adds": len(adds), "reads": len(reads)}
+    if possible_sums is None:
+        why = f"Indeterminate adds allow more than {MAX_SUMS} sums: too many to compare."
+        return too_few_answers(recording, why, **counts)
+
+    for read in finals:
+        if read.result not in possible_sums:
+            other_sums = len(possible_sums) - 1
+            alternatives = f", or {other_sums} other sums with indeterminate adds" if other_sums else ""
+            node = responder_name(read)
+            why = f"{node} returned {read.result}, but the acknowledged adds sum up to {total}{alternatives}."
+            evidence = operation_evidence(read.last, f"{node} answered {read.result}")
+            # The last add may still be on its way to this node, so the result depends on how much time it had.
+            added_ns = max(call.last.time for call in adds if call.outcome == "ok")
+            return overdue_in_final_read(recording, read, added_ns, violated(why, evidence, **counts))
+    if unread:
+        return too_few_final_reads(recording, why_unread(unread))
+    return passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
+
+
+def _possible_sums(base: int, optional: list[int]) -> set[int] | None:
+    """Return `base` plus the sum of each subset of `optional`, or None if there are more than MAX_SUMS results."""
+    sums = {base}
+    for delta in optional:
+        sums |= {value + delta for value in sums}
+        if len(sums) > MAX_SUMS:
+            return None
+    return sums
+
+
+def _find_stale_read(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:
+    """Compare each read with the lowest value that the counter can have had when the read began.
+
+    The counter only grows. So a read must return at least the highest earlier read, and at least the sum of the
+    acknowledged adds. An indeterminate add raises that sum too, once a read has shown that it took effect:
+
+        add 5: no answer
+        read 5              no successful add explains this, so the 5 took effect
+        add 1: ok
+        read 5              stale: the counter is at least 5 + 1
+
+    `adds` has only the successful adds. The loop visits the request and the answer of each call in the order of time.
+    """
+    rows = [(row, call) for call in (*adds, *reads) for row in call.rows]
+    sent_total = initial
+    acknowledged_total = initial
+    highest_read = initial
+    proven_extra = 0  # The most by which a read exceeded all successful adds that had been sent by then.
+    for row, call in sorted(rows, key=lambda pair: pair[0].index):
+        match row.f, row.type:
+            case "add", "invoke":
+                sent_total += call.invoked.value
+            case "add", "ok":
+                acknowledged_total += call.invoked.value
+            case "read", "ok":
+                highest_read = max(highest_read, call.result)
+                proven_extra = max(proven_extra, call.result - sent_total)
+            case "read", "invoke":
+                lowest = max(highest_read, acknowledged_total + proven_extra)
+                if call.result < lowest:
+                    answer = f"{call.last.node} returned {call.result}"
+                    why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
+                    return violated(why, operation_evidence(call.last, answer))
+    return None

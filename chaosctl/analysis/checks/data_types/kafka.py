@@ -1,0 +1,300 @@
+"""The `kafka` check for append-only logs with committed offsets.
+
+It is stricter than Maelstrom's (jepsen.tests.kafka), for which a message is lost only if no client ever saw it. Here
+every node must return every acknowledged message in its final polls, and committed offsets are checked too.
+
+    operation                 argument               result
+    send                      [key, message]         offset
+    poll                      {key: first offset}    {key: [[offset, message], ...]}
+    commit_offsets            {key: offset}
+    list_committed_offsets    [key, ...]             {key: offset}
+
+A *key* names a log, and an *offset* is a position in it. A consumer *commits* an offset to record how far it has read.
+Offsets may have gaps, but a poll must not skip one that holds a message:
+
+    send ["k", "a"]    1
+    send ["k", "b"]    3
+    poll {"k": 0}      {"k": [[3, "b"]]}    violation: offset 1 is skipped
+
+The *final* polls and listings are those that chaosctl sends to every node at the end of the run. A call's `index` is a
+position in the history, so a lower index means earlier.
+"""
+
+from bisect import bisect_left
+from collections import defaultdict, deque
+from collections.abc import Iterator
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.events import json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import still_settling
+from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+
+MAX_SHOWN_OFFSETS = 10
+
+NO_OFFSET = -1
+"""Below every offset. It stands for a key that has no committed offset."""
+
+LogKey = str
+
+
+class Kafka:
+    """Each message keeps one offset. No poll skips a message, and no node loses one or forgets a committed offset.
+
+    If a message was sent after another one was acknowledged, its offset must be higher.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("ok:send", "ok:poll", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        history = _LogHistory(calls_of(recording))
+        counts = {"messages": len(history.acknowledged_sends), "polls": len(history.polls)}
+        if violation := next(history.violations(), None):
+            return violated(violation.why, *violation.evidence, **counts)
+        why = history.why_final_polls_incomplete(recording)
+        if why is not None:
+            return still_settling(recording, why, **counts)
+        return passed("Every message kept its offset, and every node returned it.", **counts)
+
+
+class _Message(NamedTuple):
+    """A message in the log `key`, as a successful send or poll showed it."""
+
+    key: LogKey
+    offset: int
+    value: object
+    call: Call
+
+
+class _LogHistory:
+    """The calls of a history by type, with one method for each kind of violation."""
+
+    def __init__(self, calls: list[Call]) -> None:
+        self.sends = [call for call in calls if call.invoked.f == "send"]
+        self.acknowledged_sends = [call for call in self.sends if call.outcome == "ok"]
+        self.polls = [call for call in calls if call.invoked.f == "poll" and call.outcome == "ok"]
+        # A commit without an answer may have taken effect, so only the refused ones are left out.
+        self.commits = [call for call in calls if call.invoked.f == "commit_offsets" and call.outcome != "fail"]
+        self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
+
+        # A history from another tool may not mark its final reads. See `_final_by_node`.
+        self.marks_final_reads = any(call.invoked.final for call in calls)
+        self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
+
+        self.messages = [message for call in (*self.acknowledged_sends, *self.polls) for message in _messages_of(call)]
+        self.first_sightings = _first_sightings(self.messages)
+
+    def violations(self) -> Iterator[CheckResult]:
+        yield from self._find_invented_messages()
+        yield from self._find_conflicting_offsets()
+        yield from self._find_skipped_messages()
+        yield from self._find_reordered_messages()
+        yield from self._find_lost_messages()
+        yield from self._find_invented_commits()
+        yield from self._find_forgotten_commits()
+
+    def why_final_polls_incomplete(self, recording: Recording) -> str | None:
+        """Return the reason, or None if every node returned every message.
+
+        A node that has not returned a message has not always lost it: the run may have ended before the client had
+        polled that far. `_find_lost_messages` reports the cases that are certain.
+        """
+        finals = self._final_by_node(self.polls)
+        if not finals:
+            return "Nothing was compared: no final poll was answered."
+        asked_nodes = {row.node for row in recording.operations if row.final}
+        nodes = sorted(asked_nodes or finals.keys())
+        expected = _positions(self.acknowledged_sends)
+        behind = [node for node in nodes if expected - _positions(finals.get(node, []))]
+        if not behind:
+            return None
+        return f"{', '.join(behind)} did not return all messages before the run ended."
+
+    # Messages.
+
+    def _find_invented_messages(self) -> Iterator[CheckResult]:
+        """Find polled messages that were never sent to that log, or whose send failed."""
+        sends: dict[tuple[LogKey, bytes], Call] = {}
+        for call in self.sends:
+            key, value = call.invoked.value
+            sends[key, json_key(value)] = call
+
+        for poll in self.polls:
+            for key, offset, value, _ in _messages_of(poll):
+                send = sends.get((key, json_key(value)))
+                if send is None or send.invoked.index > poll.last.index:
+                    why = f"Log {key} has {value_text(value)} at offset {offset}, but no client had sent it there."
+                    yield _violation(why, poll)
+                elif send.outcome == "fail":
+                    why = f"Log {key} has {value_text(value)}, but {send.last.node or 'the log'} had refused it."
+                    yield _violation(why, send, poll)
+
+    def _find_conflicting_offsets(self) -> Iterator[CheckResult]:
+        """Find two messages at one offset, and one message at two."""
+        by_offset: dict[tuple[LogKey, int], _Message] = {}
+        by_value: dict[tuple[LogKey, bytes], _Message] = {}
+        for message in self.messages:
+            key, offset, value, call = message
+            first = by_offset.setdefault((key, offset), message)
+            if json_key(first.value) != json_key(value):
+                both = f"{value_text(first.value)} and {value_text(value)}"
+                yield _violation(f"Two messages have offset {offset} in log {key}: {both}.", first.call, call)
+
+            first = by_value.setdefault((key, json_key(value)), message)
+            if first.offset != offset:
+                why = f"{value_text(value)} is twice in log {key}, at offsets {first.offset} and {offset}."
+                yield _violation(why, first.call, call)
+
+    def _find_skipped_messages(self) -> Iterator[CheckResult]:
+        """Find polls that are out of order, or leave out a message before the last that they return."""
+        known_offsets = {key: sorted(offsets) for key, offsets in self.first_sightings.items()}
+        for poll in self.polls:
+            for key, entries in poll.result.items():
+                if entries:
+                    yield from self._find_gaps_in_poll(poll, key, known_offsets[key])
+
+    def _find_gaps_in_poll(self, poll: Call, key: LogKey, known_offsets: list[int]) -> Iterator[CheckResult]:
+        """Compare a poll with `known_offsets`, the sorted offsets at which any call showed a message in this log."""
+        offsets = [offset for offset, _value in poll.result[key]]
+        start = poll.invoked.value.get(key, 0)
+        if offsets != sorted(set(offsets)) or offsets[0] < start:
+            shown = ", ".join(map(str, offsets[:MAX_SHOWN_OFFSETS]))
+            yield _violation(f"A poll of log {key} from offset {start} returned offset {shown}.", poll)
+            return
+
+        # A poll may stop early, so it must have only the known offsets between its start and its own last message.
+        low = bisect_left(known_offsets, start)
+        high = bisect_left(known_offsets, offsets[-1])
+        expected = known_offsets[low:high]
+        for offset in sorted(set(expected) - set(offsets)):
+            why = f"A poll from offset {start} skipped offset {offset} of log {key}."
+            yield _violation(why, self.first_sightings[key][offset], poll)
+
+    def _find_reordered_messages(self) -> Iterator[CheckResult]:
+        """Find a message with a lower offset than one that was acknowledged before it was sent."""
+        for key in self.first_sightings:
+            sends = [_sent_message(call) for call in self.acknowledged_sends if call.invoked.value[0] == key]
+            by_answer = deque(sorted(sends, key=lambda sent: sent.call.last.index))
+            highest: _Message | None = None  # Among the sends that were acknowledged before the current one began.
+            for sent in sends:
+                while by_answer and by_answer[0].call.last.index < sent.call.invoked.index:
+                    earlier = by_answer.popleft()
+                    if highest is None or earlier.offset > highest.offset:
+                        highest = earlier
+                if highest is not None and highest.offset > sent.offset:
+                    why = f"Log {key} has a new message at offset {sent.offset}, before older ones."
+                    yield _violation(why, highest.call, sent.call)
+
+    def _find_lost_messages(self) -> Iterator[CheckResult]:
+        """Find acknowledged messages that lie beyond the end of a node's log, according to its final polls."""
+        for node, polls in self._final_by_node(self.polls).items():
+            returned = _positions(polls)
+            for key, offset, value, send in map(_sent_message, self.acknowledged_sends):
+                if (key, offset) in returned:
+                    continue
+                # An empty answer to a poll from this offset or below shows that the log ends before the message.
+                covering = [poll for poll in polls if key in poll.invoked.value and poll.invoked.value[key] <= offset]
+                if covering and not covering[-1].result.get(key):
+                    why = f"{node} lost the acknowledged message {value_text(value)}, at offset {offset} of log {key}."
+                    yield _violation(why, send, covering[-1])
+
+    # Committed offsets.
+
+    def _find_invented_commits(self) -> Iterator[CheckResult]:
+        """Find a listed offset that no client had committed."""
+        committed = {position for commit in self.commits for position in commit.invoked.value.items()}
+        for listing in self.listings:
+            for key, offset in listing.result.items():
+                if (key, offset) not in committed:
+                    why = f"Offset {offset} of log {key} counts as committed, but no client had committed it."
+                    yield _violation(why, listing)
+
+    def _find_forgotten_commits(self) -> Iterator[CheckResult]:
+        """Find a final listing below the highest acknowledged commit."""
+        for node, listings in self._final_by_node(self.listings).items():
+            listing = listings[-1]
+            for key in listing.invoked.value:
+                yield from self._compare_listing_with_commits(node, listing, key)
+
+    def _compare_listing_with_commits(self, node: str, listing: Call, key: LogKey) -> Iterator[CheckResult]:
+        """Compare one key of a listing with the commits of that key.
+
+        If offset 7 was acknowledged, the listing must show at least 7. The exception is a commit of a lower offset that
+        got no answer. It may have arrived late and replaced the 7, so the listing may show that offset.
+        """
+        acknowledged: dict[int, Call] = {}  # The first commit of each offset.
+        unanswered: set[int] = set()
+        for commit in self.commits:
+            if key not in commit.invoked.value:
+                continue
+            offset = commit.invoked.value[key]
+            if commit.outcome == "ok":
+                acknowledged.setdefault(offset, commit)
+            else:
+                unanswered.add(offset)
+        if not acknowledged:
+            return
+
+        listed_offset = listing.result.get(key, NO_OFFSET)
+        highest_offset = max(acknowledged)
+        if listed_offset < highest_offset and listed_offset not in unanswered:
+            why = f"{node} forgot the committed offset {highest_offset} of log {key}."
+            yield _violation(why, acknowledged[highest_offset], listing)
+
+    def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
+        """Group final reads by node. If the history marks none, they are the reads after the last send or commit."""
+        by_node: dict[str, list[Call]] = defaultdict(list)
+        for call in calls:
+            is_final = call.invoked.final if self.marks_final_reads else call.invoked.index > self.last_update_index
+            if is_final:
+                by_node[call.last.node or "The log"].append(call)
+        return by_node
+
+
+def _first_sightings(messages: list[_Message]) -> dict[LogKey, dict[int, Call]]:
+    """Return, by key and offset, the first call that showed a message there."""
+    sightings: dict[LogKey, dict[int, Call]] = defaultdict(dict)
+    for message in sorted(messages, key=lambda message: message.call.last.index):
+        sightings[message.key].setdefault(message.offset, message.call)
+    return sightings
+
+
+def _messages_of(call: Call) -> list[_Message]:
+    """Return the messages that a successful send or poll shows."""
+    if call.invoked.f == "send":
+        return [_sent_message(call)]
+    messages = []
+    for key, entries in call.result.items():
+        messages += [_Message(key, offset, value, call) for offset, value in entries]
+    return messages
+
+
+def _sent_message(send: Call) -> _Message:
+    key, value = send.invoked.value
+    return _Message(key=key, offset=send.result, value=value, call=send)
+
+
+def _positions(calls: list[Call]) -> set[tuple[LogKey, int]]:
+    """Return the (key, offset) of every message in these sends or polls."""
+    return {(message.key, message.offset) for call in calls for message in _messages_of(call)}
+
+
+def _violation(why: str, *calls: Call) -> CheckResult:
+    return violated(why, *(operation_evidence(call.last, _call_text(call)) for call in calls))
+
+
+def _call_text(call: Call) -> str:
+    node = call.last.node or call.last.client or "the log"
+    argument = call.invoked.value
+    answer = value_text(call.result)
+    match call.invoked.f:
+        case "send":
+            return f"{node} received {value_text(argument[1])} for log {argument[0]}: offset {answer}"
+        case "poll":
+            return f"{node} answered the poll {value_text(argument)} with {answer}"
+        case "commit_offsets":
+            return f"{node} acknowledged the committed offsets {value_text(argument)}"
+        case _:
+            return f"{node} returned the committed offsets {answer}"

@@ -1,0 +1,214 @@
+"""Checks for lock services: mutual exclusion, no refusal of a free lock, and increasing fencing tokens.
+
+If a lock can expire, two clients may both believe that they hold it. Only a resource that compares fencing tokens is
+then safe: M. Kleppmann, "How to do distributed locking" (2016).
+
+An *owner* is the name under which a client acquires and releases the lock. Each acquire has a new one. A *fencing
+token* is the number that comes with each grant, and the *lease* is the time after which a grant expires. Without a
+lease:
+
+    a acquires    token 7
+    b acquires    token 8    violates `mutual-exclusion`: a has not sent its release
+    a and b release
+    c acquires    token 8    violates `fencing-tokens`
+"""
+
+from collections import deque
+from itertools import zip_longest
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import operation_evidence
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME, ORDINARY_REFUSALS
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.support.units import NS_PER_S
+
+
+class MutualExclusion:
+    """No two owners hold the lock at the same time, and the service does not forget who holds it.
+
+    An owner holds it from the answer to `acquire` until it sends `release`, or until the `lease` of the workload ends.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        releases = _first_releases(recording)
+        lease_ns = _lease_ns(recording)
+        grants = _granted_acquires(recording)
+        if len(grants) < 2:
+            return too_few_operations(recording, "Nothing was compared: fewer than two acquires succeeded.")
+
+        return (
+            _find_two_holders(grants, releases, lease_ns)
+            or _find_forgotten_holder(grants, releases, lease_ns)
+            or passed("No two owners held the lock at the same time.", owners=len(grants))
+        )
+
+
+class FreeLockGranted:
+    """A lock that is certainly free is given to the next owner who requests it.
+
+    Two requests at the same time may both be refused.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Look for a refusal while no client can have held the lock.
+
+        An earlier acquire explains a refusal for as long as it may block the lock. So does the next acquire, if it was
+        sent before the refusal arrived: it may have reached the service first.
+        """
+        released_ns = {_owner(call): call.last.time for call in successful_calls(recording, "release")}
+        acquires = calls_of(recording, "acquire")
+        holder: Call | None = None  # The last acquire that got the lock, or may have.
+        busy_until_ns = -1  # Before the first request.
+        refusal_count = 0
+        for call, next_call in zip_longest(acquires, acquires[1:]):
+            if call.outcome != "fail":
+                holder = call
+            elif call.error in ORDINARY_REFUSALS:  # The service said no, as opposed to being unavailable.
+                refusal_count += 1
+                overlaps_next = next_call is not None and next_call.invoked.time <= call.last.time
+                if holder and busy_until_ns < call.invoked.time and not overlaps_next:
+                    node = call.last.node
+                    why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
+                    return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
+            busy_until_ns = max(busy_until_ns, _may_block_until_ns(call, released_ns))
+        return passed("Each refused request met another owner.", refused=refusal_count)
+
+
+class FencingTokens:
+    """Each owner of a lock gets a greater fencing token than all owners before."""
+
+    needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Compare the tokens of acquires that did not overlap. Concurrent ones need only differ."""
+        grants = _granted_acquires(recording)
+        if len(grants) < 2:
+            return too_few_operations(recording, "Nothing was compared: fewer than two acquires succeeded.")
+        for call in grants:
+            if "token" not in call.result:
+                why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
+                return untested(why, operation_evidence(call.last, f"{call.last.node} gave the lock to {_owner(call)}"))
+        violation = _find_repeated_token(grants) or _find_falling_token(grants)
+        return violation or passed("Each owner had a greater token than all owners before.", owners=len(grants))
+
+
+def _granted_acquires(recording: Recording) -> list[Call]:
+    """Return the acquires that succeeded, in the order of their answers."""
+    granted = [call for call in calls_of(recording, "acquire") if call.result]
+    return sorted(granted, key=lambda call: call.last.time)
+
+
+def _owner(call: Call) -> str:
+    return str(call.invoked.value["owner"])
+
+
+def _grant_evidence(acquire: Call) -> Evidence:
+    return operation_evidence(acquire.last, f"{acquire.last.node} gave it to {_owner(acquire)}")
+
+
+# Who holds the lock when.
+
+
+def _lease_ns(recording: Recording) -> int:
+    """Return after how long a lock expires. Without a lease, that is longer than any run."""
+    seconds = recording.info.workload_options.get("lease")
+    return round(float(seconds) * NS_PER_S) if seconds else END_OF_TIME
+
+
+def _first_releases(recording: Recording) -> dict[str, Call]:
+    """Return each owner's first release that may have reached the lock.
+
+    A release that failed because the service was unavailable did not reach it. One that the service refused did.
+    """
+    releases: dict[str, Call] = {}
+    for call in calls_of(recording, "release"):
+        if call.outcome != "fail" or call.error in ORDINARY_REFUSALS:
+            releases.setdefault(_owner(call), call)
+    return releases
+
+
+def _find_two_holders(grants: list[Call], releases: dict[str, Call], lease_ns: int) -> CheckResult | None:
+    """Find a grant that arrived while an earlier owner certainly held the lock.
+
+    The service may have started the lease as soon as the acquire was sent, and may act on a release as soon as that is
+    sent. So an owner is certain to hold the lock only until the earlier of these two ends.
+    """
+    holder = grants[0]
+    held_until_ns = 0
+    for grant in grants:
+        if grant.last.time < held_until_ns:
+            why = f"{_owner(grant)} acquired the lock while {_owner(holder)} still held it."
+            return violated(why, _grant_evidence(holder), _grant_evidence(grant))
+
+        end_ns = grant.invoked.time + lease_ns
+        if release := releases.get(_owner(grant)):
+            end_ns = min(end_ns, release.invoked.time)
+        if end_ns > held_until_ns:
+            holder = grant
+            held_until_ns = end_ns
+    return None
+
+
+def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_ns: int) -> CheckResult | None:
+    """Find an owner whose release was refused although its lease cannot have expired yet."""
+    for grant in grants:
+        release = releases.get(_owner(grant))
+        earliest_expiry_ns = grant.invoked.time + lease_ns
+        if release and release.outcome == "fail" and release.last.time < earliest_expiry_ns:
+            why = f"{_owner(grant)} held the lock, but {release.last.node} refused its release: {release.error}."
+            return violated(why, _grant_evidence(grant))
+    return None
+
+
+def _may_block_until_ns(acquire: Call, released_ns: dict[str, int]) -> int:
+    """Return until when an acquire may be the reason for refusing another one.
+
+    A granted acquire blocks until its release is acknowledged. A refused one blocks until its answer, because two
+    simultaneous requests may both be refused. One without an answer may take the lock at any later time.
+    """
+    match acquire.outcome:
+        case "ok":
+            return released_ns.get(_owner(acquire), END_OF_TIME)
+        case "fail":
+            return acquire.last.time
+        case _:
+            return END_OF_TIME
+
+
+# Fencing tokens.
+
+
+def _token_violation(earlier: Call, later: Call, comparison: str) -> CheckResult:
+    evidence = [
+        operation_evidence(call.last, f"{_owner(call)} got token {call.result['token']}") for call in (earlier, later)
+    ]
+    return violated(f"{_owner(later)} got {comparison} {_owner(earlier)}, an earlier owner.", *evidence)
+
+
+def _find_repeated_token(grants: list[Call]) -> CheckResult | None:
+    by_token: dict[int, Call] = {}
+    for call in grants:
+        first = by_token.setdefault(call.result["token"], call)
+        if first is not call:
+            return _token_violation(first, call, "the same token as")
+    return None
+
+
+def _find_falling_token(grants: list[Call]) -> CheckResult | None:
+    """Find a token below the highest one that was granted before its request was sent."""
+    by_answer = deque(grants)  # It never runs empty: the current call was not answered before its own request.
+    highest = grants[0]  # The first calls may overlap this one, so the comparison below checks the time again.
+    for call in sorted(grants, key=lambda call: call.invoked.time):
+        while by_answer[0].last.time < call.invoked.time:
+            highest = max(highest, by_answer.popleft(), key=lambda grant: grant.result["token"])
+        if highest.last.time < call.invoked.time and call.result["token"] < highest.result["token"]:
+            return _token_violation(highest, call, "a lower token than")
+    return None

@@ -1,0 +1,342 @@
+"""Checks for message queues: no message is lost or invented and, if the queue promises it, repeated or reordered.
+
+`total-queue` follows jepsen.checker/total-queue. Jepsen calls every message lost that has not arrived by the end. Here
+it is lost only if a dequeue found the queue empty after the message was acknowledged.
+
+For example, after "a" and then "b" were enqueued and acknowledged, one client dequeues:
+
+    a           b is *missing*: it may still be in the queue, so the result is unknown
+    a, empty    b is *lost*
+    a, b, c     c is *invented*
+    a, a, b     a is *duplicated*, which `total-queue` allows
+    b, a        a is *overtaken*, which `total-queue` allows
+"""
+
+import re
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.consistency.objects import ObjectKey, has_keys, objects_of
+from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.linearizability.models import Model, Queue
+from chaosctl.analysis.checks.sentences import caller_name
+from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_answers, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Rank, passed, untested, violated
+
+MAX_SHOWN_CALLS = 3
+
+EMPTY_QUEUE_ERROR = re.compile(r"empty|exhausted|no.?messages?|nothing", re.IGNORECASE)
+"""Errors with which a failed dequeue reports an empty queue."""
+
+
+class TotalQueue:
+    """Every acknowledged message leaves the queue, and no unknown one does.
+
+    Repeated and reordered messages are counted but do not fail this check. Use `fifo-queue` for queues that promise
+    more. A message is lost if a later dequeue found the queue empty.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("f:enqueue", "complete")
+    requires_once_in_order: ClassVar[bool] = False
+
+    def __init__(self, model: Model | None = None) -> None:
+        self._model = model or Queue()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        tally = _Tally(recording, self._model)
+        result = self._find_violation(tally) or _judge_completeness(recording, tally)
+        return replace(result, counts=tally.counts())
+
+    def _find_violation(self, tally: "_Tally") -> CheckResult | None:
+        if tally.invented:
+            return _report_invented(tally.invented[0])
+        if tally.lossy_queues:
+            return _report_lost(tally)
+        if self.requires_once_in_order and tally.duplicates:
+            return _report_duplicated(tally.duplicates[0])
+        if self.requires_once_in_order and tally.reorderings:
+            return _report_reordered(tally.reorderings[0])
+        return None
+
+
+class FifoQueue(TotalQueue):
+    """Every acknowledged message leaves the queue once, and in order."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    requires_once_in_order: ClassVar[bool] = True
+
+
+class SingleDelivery:
+    """No message leaves the queue twice."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:enqueue", "ok:dequeue")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        queues = _queue_histories(recording, Queue()).values()
+        for queue in queues:
+            if duplicates := _find_duplicates(queue):
+                return _report_duplicated(duplicates[0])
+
+        received = sum(len(queue.received) for queue in queues)
+        if not received:
+            return too_few_operations(recording, "No client received a message.")
+        return passed("No message came out of the queue twice.", received=received)
+
+
+@dataclass
+class _QueueHistory:
+    """The enqueues and dequeues of one queue by message, each list in order of time."""
+
+    sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
+    received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
+    empty_dequeues: list[Call] = field(default_factory=list)
+    """The dequeues that found the queue empty."""
+    unanswered_dequeue_count: int = 0
+    """Each unanswered dequeue may have taken a message that no client saw."""
+
+    @property
+    def missing(self) -> list[Call]:
+        """The acknowledged enqueues whose messages no client received."""
+        missing = []
+        for message, enqueues in self.sent.items():
+            acknowledged = [call for call in enqueues if call.outcome == "ok"]
+            times_received = len(self.received.get(message, ()))
+            # Clients may send equal messages. Each dequeue accounts for one of them.
+            missing += acknowledged[times_received:]
+        return sorted(missing, key=lambda call: call.invoked.index)
+
+    @property
+    def missing_from_empty_queue(self) -> list[Call]:
+        """The missing messages that were acknowledged before a dequeue found the queue empty.
+
+        They are lost, unless unanswered dequeues took them.
+        """
+        last_empty_row = max((call.invoked.index for call in self.empty_dequeues), default=-1)
+        return [call for call in self.missing if call.last.index < last_empty_row]
+
+
+class _Delivery(NamedTuple):
+    """The two operations of one message."""
+
+    enqueue: Call
+    dequeue: Call
+
+
+class _Reordering(NamedTuple):
+    """The `overtaker` was sent after the `overtaken` message, but received before it."""
+
+    overtaken: _Delivery
+    overtaker: _Delivery
+
+
+class _Tally:
+    """The anomalies and totals of all queues in a history."""
+
+    def __init__(self, recording: Recording, model: Model) -> None:
+        queues_by_key = _queue_histories(recording, model)
+        self.queues = list(queues_by_key.values())
+        self.invented: list[Call] = []
+        for key, queue in queues_by_key.items():
+            initial = hashable(recording.info.initial_value(key) or [])
+            self.invented += _find_invented(queue, initial=set(initial))
+
+        self.duplicates = [dequeues for queue in self.queues for dequeues in _find_duplicates(queue)]
+        self.reorderings = [reordering for queue in self.queues for reordering in _find_reorderings(queue)]
+        self.lossy_queues = [
+            queue for queue in self.queues if len(queue.missing_from_empty_queue) > queue.unanswered_dequeue_count
+        ]
+        """Queues that lack more messages than their unanswered dequeues can have taken."""
+
+        self.lost_count = sum(len(queue.missing_from_empty_queue) for queue in self.lossy_queues)
+        self.acknowledged_count = len(successful_calls(recording, "enqueue"))
+        self.received_count = sum(len(dequeues) for queue in self.queues for dequeues in queue.received.values())
+
+    def counts(self) -> dict[str, int]:
+        return {
+            "acknowledged": self.acknowledged_count,
+            "received": self.received_count,
+            "lost": self.lost_count,
+            "duplicated": len(self.duplicates),
+            "reordered": len(self.reorderings),
+            "never_sent": len(self.invented),
+        }
+
+
+def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
+    """Pass a history without violations only if every acknowledged message was received."""
+    missing = sum(len(queue.missing) for queue in tally.queues)
+    if not tally.received_count:
+        return too_few_operations(recording, "Nothing was compared: no client received a message.")
+    if any(queue.missing_from_empty_queue for queue in tally.queues):
+        unanswered = sum(queue.unanswered_dequeue_count for queue in tally.queues)
+        why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
+        return too_few_answers(recording, why)
+    if missing:
+        return untested(
+            f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty. "
+            "Dequeue until it is empty."
+        )
+    why = f"All {tally.acknowledged_count} acknowledged messages came out of the queue."
+    if tally.duplicates or tally.reorderings:
+        why += f" {len(tally.duplicates)} came more than once, {len(tally.reorderings)} out of order."
+    return passed(why)
+
+
+# From calls to the history of each queue.
+
+
+def _queue_histories(recording: Recording, model: Model) -> dict[ObjectKey, _QueueHistory]:
+    calls = calls_of(recording)
+    keyed = has_keys(calls, model)
+    return {key: _index_queue(queue_calls, keyed=keyed) for key, queue_calls in objects_of(calls, model).items()}
+
+
+def _index_queue(calls: list[Call], *, keyed: bool) -> _QueueHistory:
+    """Index the calls of one queue. With `keyed`, values are `[queue, message]`."""
+    queue = _QueueHistory()
+    for call in calls:
+        result = _without_queue_name(call.result, keyed=keyed)
+        if call.invoked.f == "enqueue":
+            sent = _without_queue_name(call.invoked.value, keyed=keyed)
+            queue.sent[hashable(sent)].append(call)
+        elif call.invoked.f == "dequeue":
+            _record_dequeue(queue, call, [] if result is None else [result])
+        else:  # A `drain` dequeues until the queue is empty, and returns all messages that it took.
+            _record_dequeue(queue, call, result or [])
+    for dequeues in queue.received.values():
+        dequeues.sort(key=lambda call: call.last.index)
+    return queue
+
+
+def _without_queue_name(value: Any, *, keyed: bool) -> Any:
+    """Return an argument or a result without the name of its queue. None if there is no result."""
+    if not keyed:
+        return value
+    return value[1] if value else None
+
+
+def _record_dequeue(queue: _QueueHistory, call: Call, messages: list[object]) -> None:
+    """Record what a dequeue or drain received, and whether it found the queue empty."""
+    for message in messages:
+        queue.received[hashable(message)].append(call)
+    if call.outcome == "info":
+        queue.unanswered_dequeue_count += 1
+    elif _shows_empty_queue(call, messages):
+        queue.empty_dequeues.append(call)
+
+
+def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
+    """Return whether a dequeue or drain with a known outcome found the queue empty."""
+    if call.outcome == "ok":
+        return not messages or call.invoked.f == "drain"  # A drain stops only at an empty queue.
+    # Some clients report an empty queue as a failure. Any other error says nothing about the queue.
+    return not call.error or EMPTY_QUEUE_ERROR.search(call.error) is not None
+
+
+# Anomalies in one queue.
+
+
+def _find_invented(queue: _QueueHistory, initial: set[Hashable]) -> Iterator[Call]:
+    """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
+    for message, (first_dequeue, *_) in queue.received.items():
+        enqueues = (call for call in queue.sent.get(message, ()) if call.outcome != "fail")
+        if message not in initial and not any(call.invoked.index < first_dequeue.last.index for call in enqueues):
+            yield first_dequeue
+
+
+def _find_reorderings(queue: _QueueHistory) -> list[_Reordering]:
+    """Return each overtaken message, with one that overtook it.
+
+    Only certain cases count: both values are unique, and neither the enqueues nor the dequeues overlap.
+    """
+    deliveries = [
+        _Delivery(enqueues[0], queue.received[message][0])
+        for message, enqueues in queue.sent.items()
+        if len(enqueues) == 1 and message in queue.received
+    ]
+    deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
+
+    # A message is overtaken if one that was sent after its acknowledgement was received before its dequeue began.
+    # We need not try every later message: if any of them overtook it, the first to be received did.
+    # first_received[i] is that message among deliveries[i:].
+    first_received = list(deliveries)
+    for i in reversed(range(len(deliveries) - 1)):
+        candidates = first_received[i + 1], deliveries[i]
+        first_received[i] = min(candidates, key=lambda delivery: delivery.dequeue.last.index)
+
+    enqueue_rows = [delivery.enqueue.invoked.index for delivery in deliveries]
+    reorderings = []
+    for delivery in deliveries:
+        if delivery.enqueue.outcome != "ok":
+            continue  # An unanswered enqueue may take effect at any later time, so nothing can overtake it.
+        first_sent_later = bisect_left(enqueue_rows, delivery.enqueue.last.index)
+        if first_sent_later == len(deliveries):
+            continue
+        rival = first_received[first_sent_later]
+        if rival.dequeue.last.index < delivery.dequeue.invoked.index:
+            reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
+    return reorderings
+
+
+def _find_duplicates(queue: _QueueHistory) -> list[list[Call]]:
+    """Return the dequeues of each message that came out more often than it was sent."""
+    repeated = []
+    for message, dequeues in queue.received.items():
+        times_sent = len(queue.sent.get(message, ()))
+        if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
+            repeated.append(dequeues)
+    return repeated
+
+
+# Reports.
+
+
+def _message_of(call: Call) -> object:
+    """Return what an enqueue sent, or what a dequeue received."""
+    return call.invoked.value if call.invoked.f == "enqueue" else call.result
+
+
+def _report_invented(dequeue: Call) -> CheckResult:
+    text = f"{caller_name(dequeue)} received {value_text(_message_of(dequeue))}, which no client had sent"
+    return violated(f"{text}.", operation_evidence(dequeue.last, text))
+
+
+def _report_lost(tally: _Tally) -> CheckResult:
+    """Report the lost messages of all queues, with evidence from the first."""
+    queue = tally.lossy_queues[0]
+    evidence = [
+        operation_evidence(call.last, f"{caller_name(call)} sent {value_text(_message_of(call))}: ok")
+        for call in queue.missing_from_empty_queue[:MAX_SHOWN_CALLS]
+    ]
+    last_empty = max(queue.empty_dequeues, key=lambda call: call.invoked.index)
+    why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
+    return violated(
+        why, *evidence, operation_evidence(last_empty.last, f"{caller_name(last_empty)} found the queue empty")
+    )
+
+
+def _report_duplicated(calls: list[Call]) -> CheckResult:
+    why = f"{value_text(_message_of(calls[0]))} came out of the queue {len(calls)} times."
+    return violated(
+        why, *(operation_evidence(call.last, f"{caller_name(call)} received it") for call in calls[:MAX_SHOWN_CALLS])
+    )
+
+
+def _report_reordered(reordering: _Reordering) -> CheckResult:
+    overtaken, overtaker = reordering
+    overtaken_text = value_text(_message_of(overtaken.enqueue))
+    overtaker_text = value_text(_message_of(overtaker.enqueue))
+    why = f"{overtaker_text} came out of the queue before {overtaken_text}, and was sent after it."
+    first = operation_evidence(overtaker.dequeue.last, f"{caller_name(overtaker.dequeue)} received {overtaker_text}")
+    second = operation_evidence(overtaken.dequeue.last, f"{caller_name(overtaken.dequeue)} received {overtaken_text}")
+    return violated(why, first, second)

@@ -1,0 +1,97 @@
+"""Long fork: two transactions see two independent writes in opposite orders.
+
+    T1: write x = 1        T3: read x = 1, y = null
+    T2: write y = 1        T4: read x = null, y = 1
+
+For T3 the write of x came first, and for T4 the write of y. No single order of the writes explains both.
+
+Y. Sovran et al., "Transactional storage for geo-replicated systems" (2011): parallel snapshot isolation allows this,
+snapshot isolation does not. As in Jepsen's test of that name, each key is written only once. So the check needs no
+order of versions: a read shows either that the one write has happened, or that it has not.
+"""
+
+from collections.abc import Hashable
+from itertools import product
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.evidence import count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, micro_ops_text, txns_of
+from chaosctl.analysis.checks.sentences import caller_name
+from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+
+UNWRITTEN = (None, ())
+"""The value of a register, and of a list, that was never written."""
+
+
+class LongFork:
+    """No two transactions see two writes in opposite orders, as each key is written once.
+
+    Parallel snapshot isolation does not promise this, but snapshot isolation does.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("ok:txn", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        try:
+            txns = txns_of(recording)
+        except InvalidHistory as error:
+            return untested(f"{error}.")
+        written = [key for txn in txns for key in txn.written_keys()]
+        if len(set(written)) < len(written):
+            return untested("Some keys were written more than once. Check snapshot-isolation instead.")
+
+        initial = {
+            key: hashable(recording.info.initial_value(key)) for txn in txns for _f, key, _value in txn.micro_ops
+        }
+        witnesses: dict[tuple[Key, Key], Txn] = {}  # For (x, y), the first transaction that saw x written and y not.
+        compared: set[_Snapshot] = set()
+        for txn in txns:
+            snapshot = _snapshot_of(txn, initial)
+            if not snapshot.seen or not snapshot.missed or snapshot in compared:
+                continue  # It orders no two writes, or an equal snapshot has already given the same orders.
+            compared.add(snapshot)
+            for seen_key, missed_key in product(snapshot.seen, snapshot.missed):
+                if opposite := witnesses.get((missed_key, seen_key)):
+                    return _report_fork(opposite, txn, missed_key, seen_key)
+                witnesses.setdefault((seen_key, missed_key), txn)
+
+        if not compared:
+            why = "Nothing was compared: no transaction saw one key written and another one not."
+            return too_few_operations(recording, why)
+        return passed(f"{count_text(len(compared), 'state')} compared: all fit one order of the writes.")
+
+
+class _Snapshot(NamedTuple):
+    """The keys whose write a transaction saw, and those that it read as still unwritten."""
+
+    seen: frozenset[Key]
+    missed: frozenset[Key]
+
+
+def _snapshot_of(txn: Txn, initial: dict[Key, Hashable]) -> _Snapshot:
+    """Return what a transaction's first read of each key showed. Reads of its own writes do not count."""
+    is_written: dict[Key, bool] = {}
+    own_keys = set()
+    for f, key, value in txn.micro_ops:
+        if f != "r":
+            own_keys.add(key)
+        elif key not in own_keys:
+            shows_write = hashable(value) not in (*UNWRITTEN, initial[key])
+            is_written.setdefault(key, shows_write)
+    return _Snapshot(
+        seen=frozenset(key for key in is_written if is_written[key]),
+        missed=frozenset(key for key in is_written if not is_written[key]),
+    )
+
+
+def _report_fork(earlier: Txn, later: Txn, key: Key, other_key: Key) -> CheckResult:
+    """Return the violation: `earlier` saw only the write of `key`, and `later` only that of `other_key`."""
+    keys = f"{value_text(key)} and {value_text(other_key)}"
+    evidence = [
+        operation_evidence(txn.call.last, f"{caller_name(txn.call)} read {micro_ops_text(txn.micro_ops)}")
+        for txn in (earlier, later)
+    ]
+    return violated(f"Two transactions saw the writes of keys {keys} in opposite orders.", *evidence)

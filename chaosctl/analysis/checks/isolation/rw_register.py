@@ -1,0 +1,324 @@
+"""Infers dependencies between transactions that read registers and write unique values to them.
+
+A read identifies its writer, but not the earlier versions. So the version order is only partly known (K. Kingsbury and
+P. Alvaro, "Elle", VLDB 2020, section 5):
+
+- The initial version, represented by None, precedes all others.
+- A version that a transaction read precedes the one that it then wrote.
+- If the level respects session order or real time, the versions of each key follow that order.
+
+If T1 writes 1, T2 reads 1 and writes 2, and T3 reads 1, the order is None, 1, 2. So T2 overwrote the write of T1 (ww)
+and the version that T3 read (rw). If T2 had written without reading, neither edge would follow from the values.
+
+For small histories, `saturation` derives more edges from combinations of reads. The module also reports the anomalies
+that need no cycle, such as a read of a value that nobody wrote.
+
+A transaction is *indeterminate* if its client got no answer. It counts as committed if a read shows a value of it.
+Explanations are format strings: the report later replaces {T7}, {a} and {b} with short names for the transactions.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+
+from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.checks.isolation.anomalies import Anomaly, Level
+from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph, Order
+from chaosctl.analysis.checks.isolation.inference import quote
+from chaosctl.analysis.checks.isolation.saturation import (
+    MAX_SATURATED_TXNS,
+    WW_RW_KINDS,
+    KeyAccesses,
+    Reason,
+    Rule,
+    Version,
+    Writers,
+    saturate,
+)
+from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
+from chaosctl.analysis.checks.isolation.version_order import ABSENT, Access, Register, VersionSpan
+from chaosctl.analysis.checks.isolation.write_conflicts import Updaters, lost_updates
+from chaosctl.analysis.checks.values import StrictValue, hashable
+
+ORDER_CLAUSES = {
+    Order.NONE: " after it had read the same",
+    Order.PROCESS: ", which a session saw or wrote later",
+    Order.REALTIME: ", which clients saw or wrote later",
+}
+"""Ends the explanation of an edge, by the order from which it was inferred."""
+
+
+UNWRITTEN_NULL = StrictValue(None)
+"""A null that was read from a key whose initial value is not null.
+
+None cannot stand for it, because None means the initial version. No write has this value, so the read is reported.
+"""
+
+
+class RwRegister:
+    """The `Inference` for registers. Raises InvalidHistory if a written value is not unique."""
+
+    def __init__(self, txns: list[Txn], initial_value_of: Callable[[Key], object], level: Level) -> None:
+        self.txns = txns
+        self._initial_value_of = initial_value_of
+        self.graph = Graph(txns)
+        self.anomalies: list[Anomaly] = []
+        self.has_dropped_edges = False
+        self.read_count = 0
+        self._registers: dict[Key, Register] = defaultdict(Register)
+        self._updaters: Updaters = defaultdict(list)
+        self._reasons_of_derived_edges: dict[Edge, Reason] = {}
+
+        for txn in txns:
+            self._index_txn(txn)
+        self._observed_txns = {
+            writer for register in self._registers.values() for writer in register.observed_writers()
+        }
+        """Transactions of which a read shows a value. If indeterminate, they count as committed."""
+        for key, register in self._registers.items():
+            self._check_reads(key, register)
+            self._order_versions(register, level)
+            self._link_key(register)
+        self.anomalies += lost_updates(self._updaters)
+
+        # Saturation assumes that each transaction reads one snapshot. Only levels that forbid this cycle promise that.
+        needs_saturation = "G-nonadjacent" in level.forbids
+        self.is_too_large_to_saturate = needs_saturation and len(txns) > MAX_SATURATED_TXNS
+        if needs_saturation and not self.is_too_large_to_saturate:
+            self._saturate(level)
+
+    def explain_dependency(self, edge: Edge) -> str:
+        """Return the first reason for an edge, with {a} and {b} for its transactions."""
+        if reason := self._reasons_of_derived_edges.get(edge):
+            return self._explain_derived(reason)
+        for key, register in self._registers.items():
+            if edge.kind is EdgeKind.WR:
+                explanations = self._explain_read(edge, key, register)
+            else:
+                explanations = self._explain_overwrite(edge, key, register)
+            if explanation := next(explanations, None):
+                return explanation
+        raise AssertionError("every edge comes from some key")
+
+    # Indexing, and anomalies that need no graph.
+
+    def _report(self, name: str, explanation: str, *txns: TxnNumber) -> None:
+        self.anomalies.append(Anomaly(name, txns, (explanation,)))
+
+    def _index_txn(self, txn: Txn) -> None:
+        """Index a transaction's reads and writes by key, and check them against each other."""
+        latest_versions: dict[Key, Version] = {}  # What the transaction last read or wrote, and so must read next.
+        first_reads: dict[Key, Version] = {}  # Only reads before its own writes, which show the state that it found.
+        last_writes: dict[Key, Version] = {}
+        for f, key, value in txn.micro_ops:
+            if f == "w":
+                self._record_write(txn.number, key, value)
+                if key in last_writes:
+                    self._registers[key].intermediate.add(last_writes[key])
+                last_writes[key] = value
+                latest_versions[key] = value
+            else:
+                version = self._observed_version(key, value)
+                self._record_read(txn.number, key, version, expected=latest_versions.get(key, ABSENT))
+                if key not in latest_versions:
+                    first_reads[key] = version
+                latest_versions[key] = version
+
+        if txn.outcome != "fail":
+            for key in first_reads | last_writes:
+                access = Access(txn.number, first_reads.get(key, ABSENT), last_writes.get(key, ABSENT))
+                self._record_access(key, access)
+
+    def _record_write(self, number: TxnNumber, key: Key, version: Version) -> None:
+        writers = self._registers[key].writers
+        if version is None or version in writers:
+            value = "null, the initial value of a register," if version is None else value_text(version)
+            why = f"{value} was written to key {value_text(key)} more than once, but each value must be unique"
+            raise InvalidHistory(why)
+        writers[version] = number
+
+    def _record_read(self, number: TxnNumber, key: Key, version: Version, expected: Version) -> None:
+        """Record a read. `expected` is the transaction's own last read or write of the key, or ABSENT.
+
+        A read that repeats `expected` shows nothing new. One that differs from it is the anomaly "internal".
+        """
+        if version == expected:
+            return
+        if expected is not ABSENT:
+            line = f"{{T{number}}} read key {quote(key)} as {quote(version)}, after {quote(expected)}"
+            self._report("internal", line, number)
+        self._registers[key].readers[version].append(number)
+        self.read_count += 1
+
+    def _record_access(self, key: Key, access: Access) -> None:
+        """Record how a transaction used a key. If it read one version and wrote another, they have this order."""
+        register = self._registers[key]
+        register.accesses.append(access)
+        if access.read is not ABSENT and access.written is not ABSENT:
+            self._updaters[key, access.read].append(access.txn)
+            if access.read is not None:
+                register.predecessors[access.written][access.read] = Order.NONE
+
+    def _observed_version(self, key: Key, raw: object) -> Version:
+        """Return the version that a read observed: None for the key's initial value."""
+        version: Version = hashable(raw)
+        initial = self._initial_value_of(key)
+        if initial is None:
+            return version
+        if version == hashable(initial):
+            return None
+        return UNWRITTEN_NULL if version is None else version
+
+    def _is_committed(self, number: TxnNumber) -> bool:
+        """Return whether a transaction succeeded, or is indeterminate and one of its writes was read."""
+        outcome = self.txns[number].outcome
+        return outcome == "ok" or (outcome == "info" and number in self._observed_txns)
+
+    def _check_reads(self, key: Key, register: Register) -> None:
+        """Check for reads of unknown, future, aborted (G1a) and intermediate (G1b) values."""
+        for version, readers in register.readers.items():
+            if version is None:
+                continue
+            writer = register.writers.get(version)
+            other_readers = [reader for reader in readers if reader != writer]
+            shown_reader = other_readers[0] if other_readers else readers[0]
+            reading = f"{{T{shown_reader}}} read key {quote(key)} as {quote(version)}"
+            if writer is None:
+                self._report("garbage-read", f"{reading}, but no transaction wrote that.", shown_reader)
+                continue
+
+            if writer in readers and self._reads_before_writing(writer, key, version):
+                line = f"{{T{writer}}} read key {quote(key)} as {quote(version)} before it wrote {quote(version)}"
+                self._report("future-read", line, writer)
+            if not other_readers:
+                continue
+            if self.txns[writer].outcome == "fail":
+                line = f"{reading}, which the failed {{T{writer}}} had written"
+                self._report("G1a", line, shown_reader, writer)
+            elif version in register.intermediate:
+                line = f"{reading}, which {{T{writer}}} wrote and then overwrote"
+                self._report("G1b", line, shown_reader, writer)
+
+    def _reads_before_writing(self, number: TxnNumber, key: Key, version: Version) -> bool:
+        """Return whether a transaction read a version before it wrote that version itself."""
+        ops_on_key = [(f, hashable(value)) for f, op_key, value in self.txns[number].micro_ops if op_key == key]
+        write_position = ops_on_key.index(("w", version))
+        return ("r", version) in ops_on_key[:write_position]
+
+    # From the version order to edges.
+
+    def _order_versions(self, register: Register, level: Level) -> None:
+        """Extend a register's version order by the order in time that the level respects."""
+        if level.order >= Order.PROCESS:
+            # A level that allows G-single allows stale reads. A later read may then return an older version, so only
+            # the order of the writes says something about the versions.
+            writes_only = "G-single" not in level.forbids
+            spans = list(self._version_spans(register, writes_only=writes_only))
+            register.order_by_session(spans)
+            if level.order is Order.REALTIME:
+                register.order_by_time(spans)
+        register.break_cycles()
+
+    def _version_spans(self, register: Register, *, writes_only: bool) -> Iterator[VersionSpan]:
+        """Yield the first and the last version of this register that each committed transaction accessed."""
+        for number, read, written in register.accesses:
+            first = written if writes_only or read is ABSENT else read
+            last = read if written is ABSENT else written
+            if first is not ABSENT and self._is_committed(number):
+                yield VersionSpan(self.txns[number], first, last)
+
+    def _link_key(self, register: Register) -> None:
+        """Add the wr, rw and ww edges of one key."""
+        link = self.graph.link
+        committed_writers = {
+            version: writer for version, writer in register.writers.items() if self._is_committed(writer)
+        }
+        for version, readers in register.readers.items():
+            writer = committed_writers.get(version)
+            if writer is not None:
+                for reader in readers:
+                    link(writer, reader, EdgeKind.WR)
+
+        self._link_initial_readers(register, committed_writers)
+
+        for version, predecessors in register.predecessors.items():
+            overwriter = committed_writers.get(version)
+            if overwriter is None:
+                continue
+            for earlier, order in predecessors.items():
+                ww, rw = WW_RW_KINDS[order]
+                if earlier in committed_writers:
+                    link(committed_writers[earlier], overwriter, ww)
+                for reader in register.readers.get(earlier, ()):
+                    link(reader, overwriter, rw)
+
+    def _link_initial_readers(self, register: Register, committed: Writers) -> None:
+        """Add rw edges from the readers of the initial version to each writer that may have replaced it.
+
+        These readers missed every write. But a writer that read a committed version first needs no edge of its own:
+        the readers reach it through the writer of that version.
+        """
+        readers = register.readers.get(None, [])
+        candidates = [version for version in committed if committed.keys().isdisjoint(register.read_before(version))]
+        if len(candidates) * len(readers) > MAX_EDGES_PER_KEY:
+            self.has_dropped_edges = True
+            candidates = candidates[:1]
+        for version in candidates:
+            if version not in register.intermediate:
+                for reader in readers:
+                    self.graph.link(reader, committed[version], EdgeKind.RW)
+
+    def _saturate(self, level: Level) -> None:
+        """Add the edges that follow from several reads.
+
+        It saturates without an order in time first, then with session order, and then with real time, as far as the
+        level respects these. So each edge gets the weakest order that it needs.
+        """
+        keys = [
+            KeyAccesses(key, self._final_writers(register), register.readers)
+            for key, register in self._registers.items()
+        ]
+        is_serial = "G2-item" in level.forbids  # Write skew is what snapshot isolation allows and serializability not.
+        for order in Order:
+            if order <= level.order:
+                self._reasons_of_derived_edges |= saturate(self.graph, keys, order, is_serial=is_serial)
+
+    def _final_writers(self, register: Register) -> Writers:
+        """Return the writers of the versions that are committed and not intermediate."""
+        return {
+            version: number
+            for version, number in register.writers.items()
+            if version not in register.intermediate and self._is_committed(number)
+        }
+
+    # Explanations. Edges store no reason, so it is looked up for the few that a report shows.
+
+    def _explain_read(self, edge: Edge, key: Key, register: Register) -> Iterator[str]:
+        for version in register.written_by(edge.before):
+            if edge.after in register.readers.get(version, ()):
+                yield f"{{b}} read key {quote(key)} as {quote(version)}, which {{a}} wrote"
+
+    def _explain_overwrite(self, edge: Edge, key: Key, register: Register) -> Iterator[str]:
+        for version in register.written_by(edge.after):
+            write = f"{{b}} wrote {quote(version)}"
+            if edge.kind is EdgeKind.RW and edge.before in register.readers.get(None, ()):
+                yield f"{{a}} read key {quote(key)} as {quote(self._initial_value_of(key))}, and {write}"
+            for earlier, order in register.predecessors.get(version, {}).items():
+                ww, rw = WW_RW_KINDS[order]
+                if edge.kind is rw and edge.before in register.readers.get(earlier, ()):
+                    yield f"{{a}} read key {quote(key)} as {quote(earlier)}, and {write}{ORDER_CLAUSES[order]}"
+                if edge.kind is ww and register.writers.get(earlier) == edge.before:
+                    yield f"{{a}} wrote {quote(earlier)} to key {quote(key)}, and {write}{ORDER_CLAUSES[order]}"
+
+    def _explain_derived(self, reason: Reason) -> str:
+        key = quote(reason.key)
+        earlier = quote(reason.earlier)
+        later = quote(reason.later)
+        match reason.rule:
+            case Rule.COMMIT_ORDER:
+                return f"{{a}} wrote {earlier} to key {key}, and committed before {{b}}, which wrote {later}"
+            case Rule.MISSED_BY_READER:
+                return f"{{a}} read key {key} as {earlier}, and {{b}} later wrote {later}"
+            case Rule.SEEN_BY_READER:
+                assert reason.reader is not None, "this rule names its reader"
+                reading = f"operation {self.txns[reason.reader].begin_row}"
+                return f"{{a}} wrote {earlier} to key {key} before {reading} read {later}, which {{b}} wrote"

@@ -1,0 +1,269 @@
+"""Explains a violation of linearizability: the wrong answer, the valid answers, and the write that it missed.
+
+An order of operations is *valid* if it respects real time and explains every answer.
+
+The search only says that no valid order exists. For this history of a register, a report should say more:
+
+    write 1  [--]
+    write 2        [--]
+    read 1               [--]
+    write 3                    [--]
+
+- The *invalid prefix* is the shortest start of the history that has no valid order. Here it ends with the read.
+- The *involved* operations are those that remain when the prefix is shrunk to a small counterexample.
+- The *blamed* operation is the one whose answer is most likely wrong: the read. Its only valid answer is 2.
+- An *overwrite* proves that the blamed operation saw a stale value: `write 2` had replaced 1 before the read began.
+
+A `Step` is an operation as the search sees it, and `calls[step.number]` is the same operation in the history.
+A *cas* is a compare-and-set: it finds one value and stores another.
+"""
+
+from collections.abc import Hashable, Iterable, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence, value_text
+from chaosctl.analysis.checks.linearizability.models import Model
+from chaosctl.analysis.checks.linearizability.plan import Step
+from chaosctl.analysis.checks.linearizability.search import SearchResult, search
+from chaosctl.analysis.checks.linearizability.shrink import (
+    linearization_of,
+    prefix_until,
+    shortest_invalid_prefix,
+    shrink,
+    valid_answers,
+)
+from chaosctl.analysis.checks.linearizability.zones import INITIAL_WRITE_ROW
+from chaosctl.analysis.checks.sentences import call_text
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.files.findings import Counterexample, LinearizationStep
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, violated
+
+MAX_SHOWN_OPERATIONS = 7
+"""Operations that a report lists as evidence."""
+
+MAX_SHOWN_VALID_ANSWERS = 3
+"""Valid answers that a report lists, each with its write."""
+
+MAX_SUSPECT_READS = 6
+"""Earlier reads that are tried as the wrong operation. Each costs one more search."""
+
+MAX_CONFIGURATIONS_PER_SUSPECT = 30_000
+"""The budget of each of these searches, in nodes of the search tree."""
+
+NO_VALUE = object()
+"""Marks an operation that observes or writes no whole value, such as an append."""
+
+
+def explain_violation(
+    key: Hashable, calls: list[Call], steps: list[Step], model: Model, result: SearchResult
+) -> CheckResult:
+    """Return the failed check for one object. `result` is the search result for all of its `steps`."""
+    diagnosis = _Diagnosis(steps, model, result)
+    blamed = diagnosis.blamed
+    why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
+    evidence = [_call_evidence(key, calls[number], diagnosis.end_row) for number in diagnosis.numbers_to_show()]
+    violation = violated(why, *evidence, involved=len(diagnosis.involved))
+    return replace(violation, contradiction=diagnosis.counterexample(key, calls))
+
+
+class _Overwrite(NamedTuple):
+    """Proof that a read is stale: `witness` wrote or read a newer value, and returned before the read began."""
+
+    newer_value: object
+    witness: Step
+
+
+class _Diagnosis:
+    """What went wrong in the history of one object. The module's docstring explains the attributes' terms."""
+
+    def __init__(self, steps: list[Step], model: Model, result: SearchResult) -> None:
+        self.model = model
+        self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
+        answered = [step for step in self.invalid_prefix if step.return_row is not None]
+        self.last_answered = max(answered, key=_return_row)
+        self.end_row = _return_row(self.last_answered)
+
+        # The prefix is the shortest invalid one, so it has a valid order if we cut it one row before its last answer.
+        self.valid_order = linearization_of(prefix_until(self.invalid_prefix, model, self.end_row - 1), model)
+        self.involved = shrink(self.invalid_prefix, model, self.last_answered)
+        self.blamed = _blame(steps, self.involved, model, self.last_answered)
+        self.valid_answers = valid_answers(self.invalid_prefix, model, self.blamed, self.valid_order)
+        self.overwrite = _overwrite_before(self.invalid_prefix, model, self.blamed)
+
+    def counterexample(self, key: Hashable, calls: list[Call]) -> Counterexample:
+        """Return the data for the diagram in reports, which names each operation by the row of its invocation."""
+        invocation_rows = [call.invoked.index for call in calls]
+        missed = self._missed_write()
+        return Counterexample(
+            key=str(key),
+            model=type(self.model).__name__,
+            until=self.end_row,
+            stuck=invocation_rows[self.blamed.number],
+            involved=[invocation_rows[step.number] for step in self.involved],
+            order=[
+                LinearizationStep(operation=invocation_rows[number], state=_state_text(state))
+                for number, state in self.valid_order
+            ],
+            instead=[_state_text(answer) for answer in self.valid_answers],
+            missed=invocation_rows[missed.number] if missed else None,
+        )
+
+    def numbers_to_show(self) -> list[int]:
+        """Return the numbers of the most relevant steps, each once, in order of invocation."""
+        by_relevance: list[Step | None] = [self.blamed, self.last_answered]
+        if self.overwrite:
+            by_relevance += [self.overwrite.witness, self._missed_write()]
+        by_relevance += [self._writer_of(answer) for answer in self.valid_answers[:MAX_SHOWN_VALID_ANSWERS]]
+        by_relevance.append(self._writer_of(_observed_value(self.blamed)))
+        if not self.overwrite:  # There is no short proof, so show as much of the counterexample as fits.
+            by_relevance += reversed(self.involved)
+
+        numbers = [step.number for step in by_relevance if step is not None]
+        distinct = list(dict.fromkeys(numbers))
+        return sorted(distinct[:MAX_SHOWN_OPERATIONS])
+
+    def _missed_write(self) -> Step | None:
+        """Return an update that the blamed operation should have seen, if one is known."""
+        if self.overwrite:
+            return self._writer_of(self.overwrite.newer_value)
+        if self.valid_answers:
+            return self._writer_of(self.valid_answers[0])
+        return None
+
+    def _writer_of(self, value: object) -> Step | None:
+        """Return the update that produced a state, or None for the initial state."""
+        writers = [step for step in self.invalid_prefix if _written_value(step) == value]
+        if writers:
+            return writers[-1]
+
+        # An update such as an append does not name the state that it produces, but the valid order does.
+        updates = {step.number: step for step in self.invalid_prefix if step.f not in self.model.reads}
+        for number, state in self.valid_order:
+            if state == value and number in updates:
+                return updates[number]
+        return None
+
+
+# Which operation is wrong, and how to prove it.
+
+
+def _blame(steps: list[Step], involved: Iterable[Step], model: Model, last_answered: Step) -> Step:
+    """Return the operation whose removal leaves the longest valid prefix. This is usually `last_answered`.
+
+    Its answer ends the invalid prefix, but the wrong answer can be that of an earlier read.
+    Suppose that `write 1` and `write 2` overlap and return, and then reads return 1, 2, 2, 2. The first read fits the
+    order 2, 1, so the prefix ends only with the second. Yet all is valid without the first read, so we blame that one.
+    """
+    reads = [step for step in involved if step.f in model.reads and step.number != last_answered.number]
+    if not reads:
+        return last_answered
+    suspects = [last_answered, *reads[-MAX_SUSPECT_READS:]]  # On a tie, `max` returns the first.
+    return max(suspects, key=lambda suspect: _valid_returns_without(steps, model, suspect))
+
+
+def _valid_returns_without(steps: list[Step], model: Model, suspect: Step) -> int:
+    """Return how many returns have a valid order if one step is left out. A valid history gets the highest score."""
+    others = [step for step in steps if step.number != suspect.number]
+    result = search(others, model, MAX_CONFIGURATIONS_PER_SUSPECT)
+    return len(steps) if result.is_linearizable else result.valid_returns
+
+
+def _overwrite_before(steps: Sequence[Step], model: Model, read: Step) -> _Overwrite | None:
+    """Return proof that the value of `read` was overwritten before it began, or None.
+
+    The proof needs a value that was written only once, because such a value cannot come back. The object had held it
+    by the time that its write, or a read of it, returned. Suppose that an operation began after that, showed another
+    value, and returned before `read` began. Then the value was gone for good, and that operation is the witness.
+    """
+    value = _observed_value(read)
+    if value is NO_VALUE or not _is_unique(value, steps, model):
+        return None
+    others = [step for step in steps if step.number != read.number]
+    present_since = _present_since(value, others, model)
+
+    before_read = [step for step in others if _return_row(step) < read.invocation_row]
+    for step in sorted(before_read, key=lambda step: step.invocation_row, reverse=True):
+        # A cas that found the value came after it, whenever it began.
+        is_later = step.invocation_row > present_since or _observed_value(step) == value
+        if is_later and _value_after(step) not in (NO_VALUE, value):
+            return _Overwrite(newer_value=_value_after(step), witness=step)
+    return None
+
+
+def _is_unique(value: object, steps: Sequence[Step], model: Model) -> bool:
+    """Return whether a value has exactly one source: one write, or the initial state."""
+    written = [_written_value(step) for step in steps if step.f not in model.reads]
+    if NO_VALUE in written:
+        return False  # Appends may have made the same value again.
+    return [model.initial, *written].count(value) == 1
+
+
+def _present_since(value: object, steps: Sequence[Step], model: Model) -> int:
+    """Return the row by which the object had certainly held a unique value, or END_OF_TIME."""
+    if value == model.initial:
+        return INITIAL_WRITE_ROW
+    witnesses = [step for step in steps if value in (_observed_value(step), _written_value(step))]
+    return min(map(_return_row, witnesses), default=END_OF_TIME)
+
+
+# Wording.
+
+
+def _why_invalid(key: Hashable, call: Call, step: Step, overwrite: _Overwrite | None) -> str:
+    operation = call_text(call, key)
+    if overwrite is None:
+        return f"No valid order of the operations explains this answer: {operation}."
+    newer = value_text(overwrite.newer_value)
+    if _observed_value(step) is None:
+        return f"{operation}, but {newer} was already written."
+    # "It" is the value of a read. A cas has two values, so the sentence names the one that it means.
+    stale = value_text(_observed_value(step)) if step.f == "cas" else "it"
+    return f"{operation}, but {newer} had already replaced {stale}."
+
+
+def _call_evidence(key: Hashable, call: Call, end_row: int) -> Evidence:
+    """Describe a call as it stood at row `end_row`, where the invalid prefix ends."""
+    if call.outcome == "ok" and call.last.index <= end_row:
+        return operation_evidence(call.last, call_text(call, key))
+    text = call_text(call, key, mark_unanswered=False)
+    suffix = ", answered later" if call.outcome == "ok" else ", no answer"
+    return timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,))
+
+
+def _state_text(state: object) -> str:
+    """Format a state. Sets are sorted, so that equal states look equal."""
+    if isinstance(state, frozenset):
+        return value_text(sorted(state, key=value_text))
+    return value_text(state)
+
+
+# What a step shows about the state.
+
+
+def _return_row(step: Step) -> int:
+    return END_OF_TIME if step.return_row is None else step.return_row
+
+
+def _observed_value(step: Step) -> object:
+    """Return the value that a read or a cas found, or NO_VALUE."""
+    if step.f == "cas":
+        expected, _new = step.value
+        return expected
+    return step.value if step.f in ("read", "get") else NO_VALUE
+
+
+def _written_value(step: Step) -> object:
+    """Return the value that a write or a cas stored, or NO_VALUE."""
+    if step.f == "cas":
+        _expected, new = step.value
+        return new
+    return step.value if step.f in ("write", "put") else NO_VALUE
+
+
+def _value_after(step: Step) -> object:
+    """Return the value that the object held right after a step, or NO_VALUE."""
+    written = _written_value(step)
+    return _observed_value(step) if written is NO_VALUE else written

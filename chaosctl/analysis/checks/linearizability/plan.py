@@ -1,0 +1,306 @@
+"""Turns the history of one object into the input of the linearizability search: a list of return points.
+
+The search looks for an order of the operations that explains every answer. It makes choices only when an operation
+returns, and then only among the *pending* operations: those that were invoked and have not returned before. A
+`ReturnPoint` lists these. Each pending operation has a bit, so that a set of them is an int:
+
+    row      0  1  2  3  4  5    bit         return point   returns   pending
+    write 1  [--------------]    0b01        row 2          write 2   write 1, write 2
+    write 2     [--]             0b10        row 4          read 1    write 1, read 1
+    read 1            [--]       0b10        row 5          write 1   write 1
+
+The read reuses the bit of `write 2`, so the ints stay small however long the history is. States and operations are
+numbered too (`Transitions`), so the search never hashes or compares the values themselves.
+
+An operation is *indeterminate* if its client got no answer. It stays pending for ever, and may take effect or not.
+An update is *blind* if its effect does not depend on the state: a write is blind, and a compare-and-set (cas) is not.
+"""
+
+import sys
+from collections.abc import Hashable, Iterator, Sequence
+from heapq import heappop, heappush
+from typing import Any, NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model
+from chaosctl.analysis.history.records import END_OF_TIME
+
+NO_STATE = -1
+"""Stands in for a state number if there is none: a transition is impossible, or an operation implies no fixed state."""
+
+STATE_BYTES = 400
+"""Approximate memory per state, in addition to its value."""
+
+
+Bits = int
+"""A set of pending operations: the sum of their bits."""
+
+
+StateNumber = int
+"""A state of the model, as numbered by `Transitions`."""
+
+Opcode = int
+"""The number of an operation's name and value, such as `write 1`. Equal operations share it."""
+
+
+class Step(NamedTuple):
+    """An operation on one object. Its two rows are indexes in the history, and give the order in real time."""
+
+    number: int
+    """Identifies the operation for the caller."""
+    f: str
+    """The name of the operation, such as "read"."""
+    value: Any
+    """The result for operations in `Model.result_operations`, otherwise the argument."""
+    invocation_row: int
+    return_row: int | None
+    """None if the operation is indeterminate."""
+
+
+def written_value(step: Step) -> Hashable:
+    """Return the value that a write or cas stores."""
+    value: Hashable = step.value[1] if step.f == "cas" else step.value
+    return value
+
+
+def observed_value(step: Step) -> Hashable:
+    """Return the value that a read or cas found."""
+    value: Hashable = step.value[0] if step.f == "cas" else step.value
+    return value
+
+
+class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
+    """An operation that was invoked and has not returned yet. Instances sort by their return."""
+
+    return_row: int
+    """END_OF_TIME if the operation is indeterminate."""
+    bit: Bits
+    opcode: Opcode
+    implied_state: StateNumber
+    """The state that a read requires or a blind update produces, otherwise NO_STATE."""
+    step_index: int
+    """Its index in `SearchPlan.steps`."""
+
+
+class ReturnPoint(msgspec.Struct, gc=False):
+    """The moment at which the operation `bit` returns, with all operations that are pending then."""
+
+    bit: Bits
+    return_row: int
+    newly_needed: Bits
+    """The successful operations that were invoked since the previous return. They must take effect."""
+    newly_optional: Bits
+    """The indeterminate operations that were invoked since the previous return. They may take effect."""
+    blind: Bits
+    """The pending updates whose effect does not depend on the state, such as writes."""
+    updates: tuple[Pending, ...]
+    """All pending operations that change the state."""
+    reads: tuple[Pending, ...]
+    reads_by_state: dict[StateNumber, Bits]
+    """The pending reads that each state explains."""
+
+
+class Candidates(msgspec.Struct, gc=False):
+    """The updates that may take effect before a return point."""
+
+    updates: list[Pending]
+    """Latest return first. The search pushes them onto a stack, and so tries the earliest return first."""
+    earlier_equals: dict[Bits, Bits]
+    """For each update's bit, the equal updates that return earlier. The search tries only the first of equal updates.
+
+    Empty if all updates differ.
+    """
+
+
+class SearchPlan:
+    """The return points of a history. `steps` must be in order of invocation.
+
+    `points` starts empty and grows on demand, because most violations appear early in a history.
+    """
+
+    def __init__(self, steps: Sequence[Step], model: Model) -> None:
+        self.steps = steps
+        self.transitions = Transitions(model)
+        self.points: list[ReturnPoint] = []
+        self.bits: list[Bits] = []
+        """The bit of each step that has been invoked so far."""
+        self._timeline = timeline(steps)
+        self._pending = _PendingOperations(self.transitions)
+        self._candidates: dict[int, Candidates] = {}
+
+    def grow(self) -> bool:
+        """Append the next return point. Return False at the end of the history."""
+        for index, is_return in self._timeline:
+            if is_return:
+                self.points.append(self._pending.complete(index))
+                return True
+            self.bits.append(self._pending.invoke(index, self.steps[index]))
+        return False
+
+    def candidates(self, position: int) -> Candidates:
+        """Return the updates that may take effect before `points[position]`."""
+        cached = self._candidates.get(position)
+        if cached is None:
+            updates = sorted(self.points[position].updates, reverse=True)
+            cached = self._candidates[position] = Candidates(updates, _earlier_equals(updates))
+        return cached
+
+
+class Transitions:
+    """A model's transition table, filled on demand. It gives each state and each distinct operation a number."""
+
+    def __init__(self, model: Model) -> None:
+        self.model = model
+        self.states: list[Hashable] = []
+        self.table: list[dict[Opcode, StateNumber]] = []
+        """`table[state][opcode]` caches `move(state, opcode)`."""
+        self.implied_states: list[StateNumber] = []
+        """By opcode, the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        self.size_bytes = 0
+        """Approximate memory of all states so far."""
+        self._state_numbers: dict[Hashable, int] = {}
+        self._operations: list[tuple[str, Hashable]] = []
+        self._opcodes: dict[tuple[str, Hashable], Opcode] = {}
+
+    def state_number(self, state: Hashable) -> StateNumber:
+        """Return the number of a state."""
+        number = self._state_numbers.get(state)
+        if number is None:
+            number = self._state_numbers[state] = len(self.states)
+            self.states.append(state)
+            self.table.append({})
+            self.size_bytes += STATE_BYTES + sys.getsizeof(state)
+        return number
+
+    def opcode_of(self, f: str, value: Hashable) -> Opcode:
+        """Return the number of an operation."""
+        opcode = self._opcodes.get((f, value))
+        if opcode is None:
+            opcode = self._opcodes[f, value] = len(self._operations)
+            self._operations.append((f, value))
+            self.implied_states.append(self._implied_state(f, value))
+        return opcode
+
+    def move(self, state: StateNumber, opcode: Opcode) -> StateNumber:
+        """Return the state after an operation, or NO_STATE."""
+        moves = self.table[state]
+        next_state = moves.get(opcode)
+        if next_state is None:
+            f, value = self._operations[opcode]
+            result = self.model.apply(self.states[state], f, value)
+            next_state = moves[opcode] = NO_STATE if result is IMPOSSIBLE else self.state_number(result)
+        return next_state
+
+    def _implied_state(self, f: str, value: Hashable) -> StateNumber:
+        """Return the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        if f in self.model.reads:
+            return self.state_number(self.model.state_of(value))
+        if f in self.model.blind_updates:  # Any state gives the same result, so we use the initial one.
+            return self.state_number(self.model.apply(self.model.initial, f, value))
+        return NO_STATE
+
+
+def timeline(steps: Sequence[Step]) -> Iterator[tuple[int, bool]]:
+    """Yield each invocation and return in the order of the history, as (index in `steps`, whether it is a return)."""
+    returns: list[tuple[int, int]] = []  # A heap of (row, index).
+    for index, step in enumerate(steps):
+        while returns and returns[0][0] < step.invocation_row:
+            _row, returning = heappop(returns)
+            yield returning, True
+        yield index, False
+        if step.return_row is not None:
+            heappush(returns, (step.return_row, index))
+    for _row, returning in sorted(returns):
+        yield returning, True
+
+
+class _PendingOperations:
+    """Tracks the pending operations along the timeline, by their index in `SearchPlan.steps`."""
+
+    def __init__(self, transitions: Transitions) -> None:
+        self._transitions = transitions
+        self._reads: dict[int, Pending] = {}
+        self._updates: dict[int, Pending] = {}
+        self._free_bits: list[Bits] = []
+        # These three become the fields of the next `ReturnPoint`.
+        self._newly_needed: Bits = 0
+        self._newly_optional: Bits = 0
+        self._blind: Bits = 0
+        # Return points share these snapshots while nothing changes, to save memory. None means outdated.
+        self._update_snapshot: tuple[Pending, ...] | None = None
+        self._read_snapshot: tuple[Pending, ...] | None = None
+        self._reads_by_state: dict[int, Bits] = {}
+
+    def invoke(self, index: int, step: Step) -> Bits:
+        """Add an operation, and return its bit."""
+        # If no bit is free, the n pending operations hold exactly the lowest n bits. The next one is then unused.
+        pending_count = len(self._updates) + len(self._reads)
+        bit = self._free_bits.pop() if self._free_bits else 1 << pending_count
+        if step.return_row is None:
+            return_row = END_OF_TIME
+            self._newly_optional |= bit
+        else:
+            return_row = step.return_row
+            self._newly_needed |= bit
+
+        transitions = self._transitions
+        opcode = transitions.opcode_of(step.f, step.value)
+        operation = Pending(return_row, bit, opcode, transitions.implied_states[opcode], index)
+        if step.f in transitions.model.reads:
+            self._reads[index] = operation
+            self._read_snapshot = None
+        else:
+            self._updates[index] = operation
+            self._update_snapshot = None
+            if step.f in transitions.model.blind_updates:
+                self._blind |= bit
+        return bit
+
+    def complete(self, index: int) -> ReturnPoint:
+        """Remove an operation. Return its return point, at which it still counts as pending."""
+        if index in self._reads:
+            point = self._return_point(self._reads[index])
+            del self._reads[index]
+            self._read_snapshot = None
+        else:
+            point = self._return_point(self._updates[index])
+            del self._updates[index]
+            self._update_snapshot = None
+            self._blind &= ~point.bit
+        self._free_bits.append(point.bit)
+        self._newly_needed = 0
+        self._newly_optional = 0
+        return point
+
+    def _return_point(self, operation: Pending) -> ReturnPoint:
+        if self._update_snapshot is None:
+            self._update_snapshot = tuple(self._updates.values())
+        if self._read_snapshot is None:
+            self._read_snapshot = tuple(self._reads.values())
+            self._reads_by_state = {}
+            for read in self._read_snapshot:
+                state = read.implied_state
+                self._reads_by_state[state] = self._reads_by_state.get(state, 0) | read.bit
+        return ReturnPoint(  # Without keywords, for speed: this runs once per operation.
+            operation.bit,
+            operation.return_row,
+            self._newly_needed,
+            self._newly_optional,
+            self._blind,
+            self._update_snapshot,
+            self._read_snapshot,
+            self._reads_by_state,
+        )
+
+
+def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
+    """Compute `Candidates.earlier_equals` for updates that are sorted latest return first."""
+    if len({update.opcode for update in updates}) == len(updates):
+        return {}
+    earlier: dict[Bits, Bits] = {}
+    bits_by_opcode: dict[Opcode, Bits] = {}
+    for update in reversed(updates):
+        earlier[update.bit] = bits_by_opcode.get(update.opcode, 0)
+        bits_by_opcode[update.opcode] = earlier[update.bit] | update.bit
+    return earlier

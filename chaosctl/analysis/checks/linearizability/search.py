@@ -1,0 +1,280 @@
+"""Searches for a linearization: an order of one object's operations that respects real time and explains every answer.
+
+This is the just-in-time algorithm of G. Lowe, "Testing for Linearizability" (2017), section 4. It decides nothing until
+an operation returns. That operation must then have taken effect, possibly after other pending ones:
+
+    row      0  1  2  3  4  5
+    write 1  [--------------]
+    write 2     [--]
+    read 1            [--]
+
+At row 2 the search applies `write 2`. At row 4 the read does not fit the state 2, so the search applies `write 1`
+first. At row 5 nothing is left to do, and the history is linearizable. At a dead end, the search backtracks.
+
+An operation is *pending* between its invocation and its return, and a *return point* is the moment of a return.
+A node of the search is a *configuration*: a return point, the state, and two sets of pending operations. Those in
+`needed` must still take effect. Those in `optional` may: they got no answer, or may have been overwritten unseen.
+An update is *blind* if its effect does not depend on the state: a write is blind, and a compare-and-set is not.
+
+Six rules prune the search. The tests compare each with brute force.
+
+- Eager reads: a read that fits the state takes effect at once, since it changes nothing.
+- Symmetry: among equal pending updates, only the one that returns first is tried. The others can wait longer.
+- Overwriting: a blind update makes the other pending blind updates optional. They may have taken effect just before
+  it, where no read could see them.
+- Observation: a blind or optional update is tried early only if a pending operation can use its result.
+- Dominance: a configuration is skipped if it was visited with a superset of its optional operations. That visit had
+  all the choices that this one has.
+- Lookahead: if the state only grows, the answer of the next read must still be reachable.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.checks.linearizability.impossible_reads import find_impossible_read
+from chaosctl.analysis.checks.linearizability.models import Model, Register
+from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, ReturnPoint, SearchPlan, Step, Transitions
+from chaosctl.analysis.checks.linearizability.zones import find_zone_conflict
+from chaosctl.analysis.history.records import END_OF_TIME
+
+MAX_MEMORY_BYTES = 350_000_000
+"""A search gives up when its estimated memory exceeds this."""
+
+CONFIGURATION_BYTES = 400
+"""Approximate memory per configuration, without its two bit sets."""
+
+Trail = tuple["Trail", int, Bits] | None
+"""A linked list of the chosen updates, newest first: (rest, position of the return point, bit)."""
+
+
+_Configuration = tuple[int, int, Bits, Bits, Trail]
+"""(position of the next return point, state, needed bits, optional bits, trail). A plain tuple, for speed."""
+
+
+_Visits = dict[tuple[int, int, Bits], list[Bits]]
+"""By (position, state, needed), the optional sets with which the search has been there."""
+
+
+class SearchResult(NamedTuple):
+    """The outcome of a search, and the number of configurations that it visited."""
+
+    is_linearizable: bool | None
+    """None if the budget or the memory ran out."""
+    configurations: int
+    trail: Trail = None
+    """For a valid history, the input of `replay.order_of`."""
+    valid_returns: int = 0
+    """If the search found no order, how far it got: the history has a valid order up to this many returns."""
+    conflict: tuple[Step, ...] = ()
+    """The conflicting steps, if the zone shortcut found them."""
+    impossible_read_row: int | None = None
+    """The row at which an impossible read returned, if that shortcut found one."""
+
+
+def decide_linearizability(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
+    """Decide whether the steps are linearizable. For a register, two shortcuts often make the search unnecessary."""
+    if isinstance(model, Register):
+        conflict = find_zone_conflict(steps, model.initial)
+        if conflict is not None:  # The zones decided the history. An empty conflict means that it is valid.
+            return SearchResult(is_linearizable=not conflict, configurations=0, conflict=conflict)
+
+        read = find_impossible_read(steps, model.initial)
+        if read is not None:
+            return SearchResult(is_linearizable=False, configurations=0, impossible_read_row=read.return_row)
+    return search(steps, model, budget)
+
+
+def search(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
+    """Search at most `budget` configurations. `steps` must be in order of invocation."""
+    return search_plan(SearchPlan(steps, model), budget)
+
+
+def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
+    """Search depth first. The caller keeps the plan in order to pass it to `replay.order_of`."""
+    if not plan.points:
+        plan.grow()
+    if not plan.points:  # No operation returned, so there is no answer to explain.
+        return SearchResult(is_linearizable=True, configurations=0)
+    transitions = plan.transitions
+    points = plan.points
+    lookahead = _Lookahead(plan) if transitions.model.only_grows else None
+
+    visited = 0
+    furthest = 0
+    seen: _Visits = {}
+    initial = transitions.state_number(transitions.model.initial)
+    stack: list[_Configuration] = [(0, initial, points[0].newly_needed, points[0].newly_optional, None)]
+    while stack:
+        configuration = _advance(stack, plan, stack.pop())
+        position, state, needed, optional, trail = configuration
+        if position == len(points):  # `_advance` got past the last return of the history.
+            return SearchResult(is_linearizable=True, configurations=visited, trail=trail)
+        if not _record_visit(seen, (position, state, needed), optional):  # Dominance.
+            continue
+
+        visited += 1
+        bit_set_bytes = (needed | optional).bit_length() // 4  # Two sets, at 8 bits per byte.
+        memory_bytes = transitions.size_bytes + (CONFIGURATION_BYTES + bit_set_bytes) * (visited + len(stack))
+        if visited > budget or memory_bytes > MAX_MEMORY_BYTES:
+            return SearchResult(is_linearizable=None, configurations=visited, valid_returns=furthest)
+
+        furthest = max(furthest, position)
+        if lookahead is None or not lookahead.is_dead_end(configuration):
+            _push_successors(stack, plan, configuration)
+    return SearchResult(is_linearizable=False, configurations=visited, valid_returns=furthest)
+
+
+# One step of the search. Each pruning rule is named in a comment where it applies.
+
+
+def _advance(stack: list[_Configuration], plan: SearchPlan, configuration: _Configuration) -> _Configuration:
+    """Skip to the first return of an operation that is still needed, or past the last return if there is none.
+
+    An optional operation that returns on the way cannot take effect any later. We go on without it. In case that leads
+    to a dead end, we push the alternative onto `stack`: the same configuration, but with this operation needed.
+    """
+    position, state, needed, optional, trail = configuration
+    points = plan.points
+    point = points[position]
+    while True:
+        needed &= ~point.reads_by_state.get(state, 0)  # Eager reads.
+        if needed & point.bit:
+            break
+        if optional & point.bit:
+            optional &= ~point.bit
+            stack.append((position, state, needed | point.bit, optional, trail))
+
+        position += 1
+        if position == len(points) and not plan.grow():
+            break
+        point = points[position]
+        needed |= point.newly_needed
+        optional |= point.newly_optional
+    return position, state, needed, optional, trail
+
+
+def _record_visit(seen: _Visits, key: tuple[int, int, Bits], optional: Bits) -> bool:
+    """Record a visit and return True, unless the search has been at `key` with a superset of `optional`."""
+    earlier_visits = seen.get(key)
+    if earlier_visits is None:
+        seen[key] = [optional]
+        return True
+    for superset in earlier_visits:
+        if optional & superset == optional:
+            return False
+    earlier_visits.append(optional)
+    return True
+
+
+def _push_successors(stack: list[_Configuration], plan: SearchPlan, configuration: _Configuration) -> None:
+    """Push a configuration for each update that can take effect next. The one that returns first ends on top."""
+    position, state, needed, optional, trail = configuration
+    transitions = plan.transitions
+    point = plan.points[position]
+    cached_moves = transitions.table[state]  # Saves most calls of `move` in this hot loop.
+    available = needed | optional
+    candidates = plan.candidates(position)
+    earlier_equals = candidates.earlier_equals
+
+    for update in candidates.updates:
+        bit = update.bit
+        if not available & bit:
+            continue
+        if earlier_equals and available & earlier_equals[bit]:  # Symmetry.
+            continue
+
+        is_blind = update.implied_state != NO_STATE
+        is_needed = needed & bit
+        next_state = update.implied_state if is_blind else cached_moves.get(update.opcode)
+        if next_state is None:
+            next_state = transitions.move(state, update.opcode)
+        if next_state == NO_STATE or (next_state == state and not is_needed):
+            continue  # The update is impossible here, or it is optional and would change nothing.
+
+        hidden = needed & point.blind if is_blind else 0  # Overwriting.
+        still_needed = needed & ~(hidden | bit)
+        still_optional = (optional | hidden) & ~bit
+        # Observation. If nothing uses the result, a blind update can wait or be hidden, and an optional one can be left
+        # out. That does not hold for the update that returns now, or for a needed one that depends on this state.
+        must_be_observed = bit != point.bit and (is_blind or not is_needed)
+        if not must_be_observed or _is_observed(transitions, point, next_state, still_needed, still_optional):
+            stack.append((position, next_state, still_needed, still_optional, (trail, position, bit)))
+
+
+def _is_observed(transitions: Transitions, point: ReturnPoint, state: int, needed: Bits, optional: Bits) -> bool:
+    """Return whether a pending read, or an update that is not blind, can take effect in this state."""
+    if point.reads_by_state.get(state, 0) & needed:
+        return True
+    conditional = (needed | optional) & ~point.blind
+    for update in point.updates:
+        if conditional & update.bit and transitions.move(state, update.opcode) != NO_STATE:
+            return True
+    return False
+
+
+# The lookahead rule, for logs, sets and other states that only grow.
+
+
+class _Upcoming(msgspec.Struct, gc=False):
+    """The reads and resets that lie ahead of a return point."""
+
+    pending_resets: Bits
+    """The resets that are pending at the return point."""
+    next_read: int
+    """An index into the reads of `_Lookahead`."""
+    next_reset_row: int
+    """The row at which the next reset is invoked, or END_OF_TIME if none follows."""
+
+
+class _Lookahead:
+    """The lookahead rule: if a log is [2] and the next read returns [1, 2], no further append can explain that read.
+
+    It holds only until the next reset, an update that can remove data (`Model.resets`).
+    """
+
+    def __init__(self, plan: SearchPlan) -> None:
+        self._plan = plan
+        self._model = plan.transitions.model
+        self._reset_rows = [step.invocation_row for step in plan.steps if step.f in self._model.resets] + [END_OF_TIME]
+        self._reads = sorted(
+            (step.return_row, index)
+            for index, step in enumerate(plan.steps)
+            if step.f in self._model.reads and step.return_row is not None
+        )
+        """The return row and the index in `SearchPlan.steps` of each successful read."""
+        self._upcoming: dict[int, _Upcoming] = {}
+        """A cache, by the position of the return point."""
+
+    def is_dead_end(self, configuration: _Configuration) -> bool:
+        """Return whether the next read's answer can no longer grow out of the current state."""
+        position, state, needed, optional, _trail = configuration
+        plan = self._plan
+        point = plan.points[position]
+        upcoming = self._upcoming.get(position)
+        if upcoming is None:
+            upcoming = self._upcoming[position] = self._find_upcoming(point)
+        if (needed | optional) & upcoming.pending_resets:
+            return False  # A reset may still remove the data that contradicts the read.
+
+        for read_number in range(upcoming.next_read, len(self._reads)):
+            return_row, index = self._reads[read_number]
+            if return_row > upcoming.next_reset_row:
+                return False  # A later reset may take effect before this read.
+            # A pending read that is no longer needed has taken effect already.
+            read = plan.steps[index]
+            if read.invocation_row > point.return_row or needed & plan.bits[index]:
+                return not self._model.may_become(plan.transitions.states[state], read.value)
+        return False
+
+    def _find_upcoming(self, point: ReturnPoint) -> _Upcoming:
+        steps = self._plan.steps
+        return _Upcoming(
+            pending_resets=sum(
+                update.bit for update in point.updates if steps[update.step_index].f in self._model.resets
+            ),
+            next_read=bisect_left(self._reads, (point.return_row, 0)),
+            next_reset_row=self._reset_rows[bisect_right(self._reset_rows, point.return_row)],
+        )

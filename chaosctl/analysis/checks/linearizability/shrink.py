@@ -1,0 +1,181 @@
+"""Reduces a history that is not linearizable to a small counterexample, for `diagnosis` to explain.
+
+A history is *valid* if it is linearizable: some order of its operations respects real time and explains every answer.
+A `Step` is one operation. The reduction has two stages:
+
+1. Cut the history after its first impossible answer. Every prefix of a linearizable history is linearizable, so there
+   is a shortest invalid prefix.
+2. Remove reads. A linearizable history stays so without some of its reads. So if the history is still invalid without
+   them, the violation does not depend on them.
+
+For the report, `valid_answers` also finds out what a wrong read could have returned instead.
+
+Each question is answered by a search for a valid order. Its budget counts *configurations*, the nodes of the search
+tree. A search that runs out of budget only leaves the counterexample larger.
+"""
+
+from collections.abc import Hashable
+
+from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
+from chaosctl.analysis.checks.linearizability.plan import SearchPlan, Step, observed_value, written_value
+from chaosctl.analysis.checks.linearizability.replay import Linearization, order_of
+from chaosctl.analysis.checks.linearizability.search import SearchResult, decide_linearizability, search, search_plan
+
+MAX_CONFIGURATIONS = 500_000
+"""The budget of one search."""
+
+MAX_SHRINK_WORK = 50_000
+"""The budget of `shrink`: configurations plus operations, over all of its searches."""
+
+MAX_TRIED_ANSWERS = 12
+"""`valid_answers` tries this many answers. Each costs a search."""
+
+
+def shortest_invalid_prefix(steps: list[Step], model: Model, result: SearchResult) -> list[Step]:
+    """Find the shortest invalid prefix by exponential and binary search. `result` is that of the whole history."""
+    if result.impossible_read_row is not None:
+        # A shortcut found the violation without a search, so we do not know yet how far a search gets.
+        steps = prefix_until(steps, model, result.impossible_read_row)
+        result = search(steps, model, MAX_CONFIGURATIONS)  # Usually only the last return is invalid.
+    return_rows = sorted(step.return_row for step in steps if step.return_row is not None)
+
+    # The first invalid return is in return_rows[low : high + 1], and usually close to where the search got stuck.
+    # So we try prefixes at strides of 1, 2, 4 and so on until one is invalid, and then bisect the last stride.
+    low = result.valid_returns
+    high = len(return_rows) - 1
+    stride = 1
+    while low + stride <= high and not _is_invalid(prefix_until(steps, model, return_rows[low + stride - 1]), model):
+        low += stride
+        stride *= 2
+    high = min(high, low + stride - 1)
+
+    while low < high:
+        middle = (low + high) // 2
+        if _is_invalid(prefix_until(steps, model, return_rows[middle]), model):
+            high = middle
+        else:
+            low = middle + 1
+    return prefix_until(steps, model, return_rows[high])
+
+
+def prefix_until(steps: list[Step], model: Model, end_row: int) -> list[Step]:
+    """Return the history up to row `end_row`. Operations that return later lose their answer.
+
+    Such an update may or may not have taken effect by then. Such a read says nothing, so it is left out.
+    """
+    prefix = []
+    for step in steps:
+        if step.invocation_row > end_row:
+            break
+        if step.return_row is None or step.return_row <= end_row:
+            prefix.append(step)
+        elif step.f not in model.reads:
+            value = model.without_answer(step.value) if step.f in model.result_operations else step.value
+            prefix.append(step._replace(return_row=None, value=value))
+    return prefix
+
+
+def linearization_of(steps: list[Step], model: Model) -> Linearization:
+    """Return a valid order of the steps, or [] if the search finds none."""
+    plan = SearchPlan(steps, model)
+    result = search_plan(plan, MAX_CONFIGURATIONS)
+    return order_of(plan, result.trail) if result.is_linearizable else []
+
+
+def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
+    """Remove the reads, and a register's unread writes, that the violation does not need.
+
+    `last` is the step whose return ends the invalid prefix. It always stays.
+    """
+    counterexample = list(steps)
+    if isinstance(model, Register):
+        # The shortcut in `zones` may name the few steps that conflict. If they suffice, we start from them.
+        conflict = decide_linearizability(steps, model, MAX_CONFIGURATIONS).conflict
+        core = _with_writers(steps, (*conflict, last))
+        if _is_invalid(core, model):
+            counterexample = core
+
+    # Remove ever smaller chunks of reads, as in delta debugging.
+    read_numbers = [step.number for step in counterexample if step.f in model.reads and step is not last]
+    chunk_size = len(read_numbers)
+    budget = MAX_SHRINK_WORK
+    while chunk_size and budget > 0:
+        for start in range(0, len(read_numbers), chunk_size):
+            chunk = set(read_numbers[start : start + chunk_size])
+            candidate = [step for step in counterexample if step.number not in chunk]
+            candidate = _without_unread_writes(candidate, model, last)
+            if len(candidate) == len(counterexample) or budget <= 0:
+                continue
+            result = decide_linearizability(candidate, model, budget)
+            budget -= result.configurations + len(candidate)
+            if result.is_linearizable is False:
+                counterexample = candidate
+        chunk_size //= 2
+    return counterexample
+
+
+def valid_answers(steps: list[Step], model: Model, read: Step, order: Linearization) -> list[Hashable]:
+    """Return answers with which `read` would make the steps valid. There may be more, since only likely ones are tried.
+
+    `order` is a valid order of the steps before the violation. It supplies the states that the object has had.
+    """
+    if read.f not in model.reads:
+        return []
+    others = [step for step in steps if step is not read]
+    candidates = _likely_states(others, model, read, order)
+    answers = []
+    for answer in candidates[:MAX_TRIED_ANSWERS]:
+        corrected = sorted([*others, read._replace(value=answer)], key=_invocation_row)
+        if decide_linearizability(corrected, model, MAX_CONFIGURATIONS // MAX_TRIED_ANSWERS).is_linearizable:
+            answers.append(answer)
+    return answers
+
+
+def _likely_states(others: list[Step], model: Model, read: Step, order: Linearization) -> list[Hashable]:
+    """Return states that a read may have met: the latest, the results of concurrent updates, then older ones."""
+    newest_first = [state for _number, state in reversed(order)]
+    latest = newest_first[0] if newest_first else model.initial
+    concurrent = [step for step in others if step.return_row is None or step.return_row > read.invocation_row]
+    updated = [model.apply(latest, step.f, step.value) for step in concurrent if step.f not in model.reads]
+    distinct = dict.fromkeys([latest, *updated, *newest_first])
+    return [state for state in distinct if state is not IMPOSSIBLE]
+
+
+def _is_invalid(steps: list[Step], model: Model) -> bool:
+    """Return whether the steps certainly have no valid order. A search that gives up does not count."""
+    return decide_linearizability(steps, model, MAX_CONFIGURATIONS).is_linearizable is False
+
+
+def _without_unread_writes(steps: list[Step], model: Model, last: Step) -> list[Step]:
+    """Remove a register's writes whose value no read or compare-and-set found, except `last`.
+
+    No answer depends on such a write, so removing it cannot make a valid history invalid.
+    """
+    if not isinstance(model, Register):
+        return steps
+    observed = {observed_value(step) for step in steps if step.f in ("read", "cas")}
+    return [step for step in steps if step.f != "write" or step is last or step.value in observed]
+
+
+def _with_writers(steps: list[Step], involved: tuple[Step, ...]) -> list[Step]:
+    """Return the `involved` steps of a register and, transitively, the writers of their values.
+
+    Without its writer a read would be invalid for the wrong reason: it would return a value that nobody wrote.
+    """
+    writers: dict[Hashable, list[Step]] = {}
+    for step in steps:
+        if step.f != "read":
+            writers.setdefault(written_value(step), []).append(step)
+    by_number: dict[int, Step] = {}
+    to_visit = list(involved)
+    while to_visit:
+        step = to_visit.pop()
+        if step.number not in by_number:
+            by_number[step.number] = step
+            values = step.value if step.f == "cas" else (step.value,)
+            to_visit += [writer for value in values for writer in writers.get(value, ())]
+    return sorted(by_number.values(), key=_invocation_row)
+
+
+def _invocation_row(step: Step) -> int:
+    return step.invocation_row

@@ -1,0 +1,215 @@
+"""Decides the history of a register without a search, in O(n log n), if no value is written twice.
+
+P. Gibbons and E. Korach, "Testing Shared Memories" (1997). A write, its reads and the compare-and-sets (cas) that build
+on it form a *block*. No other operation can take effect within a block: another write would replace the value for good.
+
+The block has begun by the time that its first operation returns, and cannot end before its last one is invoked. Its
+*zone* lies between these two rows of the history.
+
+- If the return comes first, the zone is *forward*: the block covers all of it.
+- Otherwise the zone is *backward*: the block fits at any instant in it.
+
+The history is linearizable exactly if each block is, no two forward zones overlap, and no backward zone lies inside a
+forward one. Here one does, so the read is stale:
+
+    write 1  [--]
+    write 2        [--]          backward zone: the register holds 2 at some instant of this write
+    read 1               [--]
+                |========|       forward zone: the register holds 1 all this time
+"""
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Hashable, Sequence
+from itertools import pairwise
+
+import msgspec
+
+from chaosctl.analysis.checks.linearizability.plan import Step, observed_value, written_value
+from chaosctl.analysis.history.records import END_OF_TIME
+
+INITIAL_WRITE_ROW = -1
+"""The row index at which the initial value counts as written."""
+
+
+Conflict = tuple[Step, ...]
+"""Steps that have no valid order. Empty if there are none."""
+
+
+def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | None:
+    """Decide whether the steps are linearizable.
+
+    There are three possible results:
+
+    - Some steps: these conflict, so the history is not linearizable.
+    - No steps, `()`: the history is linearizable.
+    - None: a value is written twice, so zones cannot decide the history and the caller must search.
+    """
+    values = _StepsByValue()
+    unanswered: dict[Hashable, Step] = {}
+    for step in steps:
+        if step.f == "read":
+            values.readers[step.value].append(step)
+            continue
+        written = written_value(step)
+        if written in values.writer or written in unanswered or written == initial:
+            return None
+        if step.return_row is None:
+            unanswered[written] = step
+        else:
+            values.writer[written] = step
+
+    _add_observed_writes(values, unanswered)
+    if conflict := _find_unwritten_read(values, initial):
+        return conflict
+    if conflict := _find_double_replacement(values):
+        return conflict
+    values.replacer = {observed_value(step): step for step in values.writer.values() if step.f == "cas"}
+    return _find_block_conflict(values, initial)
+
+
+class _Block(msgspec.Struct):
+    """The two ends of a block's zone: their rows, and the steps that they belong to.
+
+    The defaults lie after and before all rows, so the first step that is added replaces both.
+    """
+
+    first_return: int = END_OF_TIME
+    last_invocation: int = INITIAL_WRITE_ROW - 1
+    first_to_return: Step | None = None
+    last_invoked: Step | None = None
+
+
+class _StepsByValue(msgspec.Struct):
+    """For each value its write, its reads, and the cas that replaced it."""
+
+    writer: dict[Hashable, Step] = msgspec.field(default_factory=dict)
+    readers: dict[Hashable, list[Step]] = msgspec.field(default_factory=lambda: defaultdict(list))
+    replacer: dict[Hashable, Step] = msgspec.field(default_factory=dict)
+
+
+def _add_observed_writes(values: _StepsByValue, unanswered: dict[Hashable, Step]) -> None:
+    """Move the unanswered updates whose value was observed to `values`. The others need not have happened.
+
+    If such an update is a cas, it observed a value in turn. That value's update must then have happened too.
+    """
+    observed = list(values.readers)
+    observed += [observed_value(step) for step in values.writer.values() if step.f == "cas"]
+    while observed:
+        value = observed.pop()
+        if (step := unanswered.pop(value, None)) is not None:
+            values.writer[value] = step
+            if step.f == "cas":
+                observed.append(observed_value(step))
+
+
+def _find_unwritten_read(values: _StepsByValue, initial: Hashable) -> Conflict:
+    """Return a read of a value that was never written."""
+    for value, reads in values.readers.items():
+        if value not in values.writer and value != initial:
+            return (reads[0],)
+    return ()
+
+
+def _find_double_replacement(values: _StepsByValue) -> Conflict:
+    """Return two compare-and-sets that replaced the same value. A value never comes back, so only one can succeed."""
+    replacers: dict[Hashable, Step] = {}
+    for step in values.writer.values():
+        if step.f == "cas":
+            replaced = observed_value(step)
+            if replaced in replacers:
+                return (replacers[replaced], step)
+            replacers[replaced] = step
+    return ()
+
+
+def _find_block_conflict(values: _StepsByValue, initial: Hashable) -> Conflict:
+    """Build a block for the initial value and for each write. Return a conflict within one, or between two."""
+    blocks = []
+    roots = [initial, *(value for value, step in values.writer.items() if step.f != "cas")]
+    for root in roots:
+        block = _Block(first_return=INITIAL_WRITE_ROW) if root == initial else _Block()
+        if conflict := _add_chain(block, values, root):
+            return conflict
+        blocks.append(block)
+    return _find_unreachable_cas(values, roots) or _find_overlap(blocks)
+
+
+def _add_chain(block: _Block, values: _StepsByValue, value: Hashable) -> Conflict:
+    """Add the chain of operations that starts at `value`. Return two that contradict real time, if any.
+
+    The order is fixed: the write, its reads in any order, the cas that replaced it, the reads of that, and so on.
+    """
+    while True:
+        writer = values.writer.get(value)
+        if writer is not None and (conflict := _extend_zone(block, writer, block.last_invoked)):
+            return conflict
+
+        before = block.last_invoked  # Fixed for all readers, because they may come in any order.
+        for reader in values.readers.get(value, ()):
+            if conflict := _extend_zone(block, reader, before):
+                return conflict
+
+        replacer = values.replacer.get(value)
+        if replacer is None:
+            return ()
+        value = written_value(replacer)
+
+
+def _extend_zone(block: _Block, step: Step, before: Step | None) -> Conflict:
+    """Extend the zone by `step`. Return both steps if it returned before its predecessor `before` began."""
+    return_row = END_OF_TIME if step.return_row is None else step.return_row
+    if before is not None and return_row < before.invocation_row:
+        return before, step
+    if return_row < block.first_return:
+        block.first_return = return_row
+        block.first_to_return = step
+    if step.invocation_row > block.last_invocation:
+        block.last_invocation = step.invocation_row
+        block.last_invoked = step
+    return ()
+
+
+def _find_unreachable_cas(values: _StepsByValue, roots: list[Hashable]) -> Conflict:
+    """Return the compare-and-sets that no chain from a write reaches.
+
+    Such a cas found a value that nobody wrote, or is part of a circle such as `cas 1 2` and `cas 2 1`.
+    """
+    if not values.replacer:
+        return ()
+    reached = set(roots)
+    for root in roots:
+        value = root
+        while (step := values.replacer.get(value)) is not None:
+            value = written_value(step)
+            reached.add(value)
+    return tuple(step for value, step in values.writer.items() if value not in reached)
+
+
+def _find_overlap(blocks: list[_Block]) -> Conflict:
+    """Return the steps at the ends of two zones that conflict, or ()."""
+    forward = [block for block in blocks if block.first_return < block.last_invocation]
+    backward = [block for block in blocks if block.first_return >= block.last_invocation]
+    forward.sort(key=lambda block: block.first_return)
+
+    for block, following in pairwise(forward):
+        if following.first_return < block.last_invocation:
+            return _zone_ends(block, following)
+
+    starts = [block.first_return for block in forward]
+    for block in backward:
+        # Forward zones are disjoint by now, so only the last one that begins before this zone can contain it.
+        position = bisect_left(starts, block.last_invocation) - 1
+        if position >= 0 and block.first_return < forward[position].last_invocation:
+            return _zone_ends(forward[position], block)
+    return ()
+
+
+def _zone_ends(*blocks: _Block) -> Conflict:
+    """Return the steps that begin and end these zones, each once."""
+    by_number: dict[int, Step] = {}
+    for block in blocks:
+        for step in (block.first_to_return, block.last_invoked):
+            if step is not None:
+                by_number[step.number] = step
+    return tuple(by_number.values())

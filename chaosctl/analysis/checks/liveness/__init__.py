@@ -1,0 +1,1 @@
+"""Checks that a system answers, and serves again after its faults."""

@@ -1,0 +1,83 @@
+"""Checks that nodes answer their clients at all, in the right form, and only after their disk has the change.
+
+n1 answers every write of a run without faults, but no read    fails `answers` (see `ignored_requests`)
+n1 answers a read in a form that the workload does not know    fails `answers`
+n1 answers a write, and syncs it to its disk afterwards        fails `durable-answers`
+"""
+
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, event_evidence
+from chaosctl.analysis.checks.liveness.ignored_requests import (
+    delivered_requests,
+    ignored_without_faults,
+    report_ignored_requests,
+)
+from chaosctl.analysis.history.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
+from chaosctl.analysis.history.event_types.storage import AnsweredEarly
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated
+
+MIN_IGNORED_REQUESTS = 3
+"""`Answers` fails only if one node has ignored at least this many requests."""
+
+
+class Answers:
+    """Every node answers each request that it reads, in the right form.
+
+    chaosctl always checks this for your own nodes. Requests near a fault do not count, because the node may wait for
+    another one.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if malformed := events_of(recording, MalformedAnswer):
+            evidence = (
+                Evidence(f"{event.node}: {event.why} {at_time(event.time)}") for event in malformed[:MAX_EXAMPLES]
+            )
+            return violated(f"{malformed[0].node} sent a malformed answer: {malformed[0].why}.", *evidence)
+
+        requests = delivered_requests(recording)
+        if not requests:
+            return too_few_operations(recording, "Nothing was compared: no node read a request.")
+        ignored = ignored_without_faults(recording, requests)
+        if len(ignored) < MIN_IGNORED_REQUESTS:
+            return passed("Every node answered.", requests=len(requests))
+        if unusable_output := _find_unusable_output(recording, ignored[0].node):
+            return unusable_output
+        return report_ignored_requests(recording, ignored, although="no fault was near")
+
+
+class DurableAnswers:
+    """A node answers a request only after its disk has everything that the request changed.
+
+    Otherwise, a crash could undo what the node has confirmed. The nodes report this themselves, even without a crash.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if early := events_of(recording, AnsweredEarly):
+            why = f'{early[0].node} answered "{early[0].answer}" before its disk had what the request changed.'
+            evidence = (event_evidence(event, "answered too early") for event in early[:MAX_EXAMPLES])
+            return violated(why, *evidence, answers=len(early))
+        return passed("Every answer came after the sync.")
+
+
+def _find_unusable_output(recording: Recording, node: str) -> CheckResult | None:
+    """Explain a node's silence by answers that it wrote, but that could not reach a client."""
+    for malformed in events_of(recording, MalformedLine):
+        if malformed.node == node and malformed.line.startswith("{"):  # Other lines are stray logging.
+            return violated(f"{node} sent an unreadable line: {malformed.why}", _line_evidence(malformed))
+    for unmatched in events_of(recording, NeverAsked):
+        if unmatched.node == node:
+            why = f"{node} sent answers whose in_reply_to is not the msg_id of a request."
+            return violated(why, _line_evidence(unmatched))
+    return None
+
+
+def _line_evidence(problem: Problem) -> Evidence:
+    return Evidence(f"{problem.node} wrote {problem.line} {at_time(problem.time)}")

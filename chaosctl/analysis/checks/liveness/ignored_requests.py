@@ -1,0 +1,180 @@
+"""Finds the requests that a node read and never answered, for the checks `answers` and `progress`.
+
+A client's timeout does not show that a node was silent: the node may be slow, or the network may drop its answer. So
+we search the message log. Even there, a request without an answer counts only if nothing excuses its node:
+
+    1.0 s    n1 reads a request, and crashes    excused
+    2.0 s    n1 is back
+    9.0 s    n1 reads a request                 ignored, if it has no answer and the run goes on for long enough
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from sys import intern
+
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, count_text
+from chaosctl.analysis.history.downtimes import downtimes_of
+from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue
+from chaosctl.support.units import NS_PER_S
+
+MAX_ANSWER_NS = 3 * NS_PER_S
+"""How long an answer may take on a busy machine."""
+
+RECOVERY_NS = 5 * NS_PER_S
+"""For this long after a fault, a correct node may still be unable to answer."""
+
+NODE_FAULTS = frozenset({"clock", "crash", "disk", "pause", "stall"})
+"""The kinds of faults that hinder a node itself, and not its network."""
+
+
+@dataclass(slots=True)
+class Request:
+    """A client's request to a node, as the message log shows it."""
+
+    node: str
+    type: str
+    sent_ns: int
+    read_ns: int = END_OF_TIME
+    """When the node read it. END_OF_TIME while it is in transit."""
+    answered_ns: int | None = None
+    """When a node wrote the first answer, whether or not that reached the client."""
+
+
+def delivered_requests(recording: Recording) -> list[Request]:
+    """Return the requests of clients that reached a node, each with the time of its first answer.
+
+    The log has one row when a message is sent, and another when it is delivered. Only the first names the sender, in
+    `process`.
+    """
+    nodes = set(recording.info.nodes)
+    in_transit: dict[int, Request] = {}  # By the ID in the message log.
+    unanswered: dict[tuple[str, int | None], Request] = {}  # By client and `msg_id`.
+    delivered: list[Request] = []
+    for row in recording.messages():
+        if row.status == "delivered" and row.id in in_transit:
+            arrived = in_transit.pop(row.id)
+            arrived.read_ns = row.time
+            delivered.append(arrived)
+        elif row.status != "sent" or (row.dest in nodes and row.process in nodes):
+            continue  # Another delivery, a drop, or a message between two nodes.
+        elif row.dest in nodes and row.in_reply_to is None:
+            sent = Request(intern(row.dest), intern(row.type), row.time)  # Shared names halve the memory.
+            in_transit[row.id] = sent
+            unanswered[row.process, row.msg_id] = sent
+        elif request := unanswered.pop((row.dest, row.in_reply_to), None):
+            request.answered_ns = row.time  # Any node may answer, because requests can be forwarded.
+    return delivered
+
+
+def ignored_without_faults(recording: Recording, requests: list[Request]) -> list[Request]:
+    """Return the requests that one node ignored. A real node may wait for others, so a fault anywhere excuses it."""
+    if any(row.why == "loss" for row in recording.messages()):
+        return []  # A node may wait for a message that the network lost.
+    excused = dict.fromkeys(recording.info.nodes, _unrecovered_spans(recording, requests))
+    end_ns = max(row.time for row in recording.operations)
+    return _ignored_by_worst_node(requests, MAX_ANSWER_NS, end_ns, excused)
+
+
+def ignored_in_simulation(recording: Recording) -> list[Request]:
+    """Return the requests that one simulated node ignored.
+
+    This is stricter: a node must not wait for others forever, so only a fault of the node itself excuses it. It need
+    not answer a request that it read after the client gave up.
+    """
+    timeout_ns = round(recording.info.timeout * NS_PER_S)
+    requests = [request for request in delivered_requests(recording) if request.read_ns < request.sent_ns + timeout_ns]
+
+    # Before it gives up and answers, a node may wait for other nodes. It gets twice the client's timeout for that.
+    # `extra_recovery_s` adds the time that long timeouts, a slow network or slow disks in this experiment may cost.
+    allowed_ns = 2 * timeout_ns + round(recording.info.extra_recovery_s * NS_PER_S)
+    return _ignored_by_worst_node(requests, allowed_ns, recording.info.end_ns, excused=_node_fault_spans(recording))
+
+
+def report_ignored_requests(recording: Recording, ignored: list[Request], *, although: str) -> CheckResult:
+    """Report the ignored requests of one node. `although` says why it should have answered."""
+    first = ignored[0]
+    why = (
+        f"{first.node} never answered {count_text(len(ignored), 'request')}, although {although}. "
+        f'The first was "{first.type}" {at_time(first.sent_ns)}.'
+    )
+    evidence = [
+        Evidence(f"{first.node} read a {request.type} {at_time(request.sent_ns)}", node=first.node)
+        for request in ignored[:MAX_EXAMPLES]
+    ]
+    return overdue(
+        why,
+        *evidence,
+        since_ns=first.sent_ns,
+        waits_for=(),
+        needs_ns=0,  # No more time is needed: a request counts as ignored only after it has had enough.
+        until_ns=max(recording.info.end_ns, recording.operations[-1].time),
+    )
+
+
+def _ignored_by_worst_node(
+    requests: list[Request], allowed_ns: int, end_ns: int, excused: Mapping[str, list[Span]]
+) -> list[Request]:
+    """Return the unanswered requests of the node that has the most.
+
+    A request counts only if its node had `allowed_ns` to answer it, outside its `excused` spans and before `end_ns`.
+    """
+    # A slow answer must not look like one that never comes. So allow at least twice the time of the slowest.
+    latencies = (request.answered_ns - request.sent_ns for request in requests if request.answered_ns is not None)
+    allowed_ns = max(allowed_ns, 2 * max(latencies, default=0))
+
+    ignored_by_node: defaultdict[str, list[Request]] = defaultdict(list)
+    for request in requests:
+        due_ns = request.sent_ns + allowed_ns
+        if request.answered_ns is not None or due_ns > end_ns:
+            continue
+        is_excused = any(start <= due_ns and request.sent_ns <= end for start, end in excused[request.node])
+        if not is_excused:
+            ignored_by_node[request.node].append(request)
+    return max(ignored_by_node.values(), key=len, default=[])
+
+
+# When a node is excused.
+
+
+def _node_fault_spans(recording: Recording) -> defaultdict[str, list[Span]]:
+    """Return when each node was down, or the target of one of NODE_FAULTS."""
+    spans: defaultdict[str, list[Span]] = defaultdict(list)
+    for fault in fault_periods(recording, END_OF_TIME):
+        if fault.row.kind in NODE_FAULTS:
+            # A stall holds one task of a node, and can outlast the fault's own period. So the node may stay silent.
+            end_ns = END_OF_TIME if fault.row.kind == "stall" else fault.end_ns
+            for node in fault.row.targets:
+                spans[node].append((fault.start_ns, end_ns))
+    for node, downtimes in downtimes_of(recording).items():
+        spans[node] += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+    return spans
+
+
+def _unrecovered_spans(recording: Recording, requests: list[Request]) -> list[Span]:
+    """Return the time from the start of each fault or downtime until the whole system had recovered from it."""
+    served_by_node_and_type: defaultdict[tuple[str, str], list[Request]] = defaultdict(list)
+    for request in requests:
+        if request.answered_ns is not None:
+            served_by_node_and_type[request.node, request.type].append(request)
+
+    spans = [(fault.start_ns, fault.end_ns) for fault in fault_periods(recording, END_OF_TIME)]
+    for downtimes in downtimes_of(recording).values():
+        spans += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+    return [(start_ns, _recovered_ns(end_ns, served_by_node_and_type.values())) for start_ns, end_ns in spans]
+
+
+def _recovered_ns(fault_end_ns: int, served_groups: Iterable[list[Request]]) -> int:
+    """Return when every node again served each type of request that it serves at all, at least RECOVERY_NS later.
+
+    If one never does, return END_OF_TIME, which excuses all later silence. `outages` reports such a system instead.
+    """
+    recovered_ns = fault_end_ns + RECOVERY_NS
+    for served in served_groups:
+        sent_afterwards_ns = (request.sent_ns for request in served if request.sent_ns >= fault_end_ns)
+        recovered_ns = max(recovered_ns, next(sent_afterwards_ns, END_OF_TIME))
+    return recovered_ns

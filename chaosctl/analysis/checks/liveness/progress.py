@@ -1,0 +1,132 @@
+"""The check `progress`: nodes keep running, and the system serves again after the last fault.
+
+Other checks look for wrong answers, which a dead system never gives. This one fails, for example, in these runs:
+
+    n1 exits with status 1, although no fault killed it
+    n1 restarts after a crash, and hangs before it answers `init`, the first message to every node
+    n1 serves writes until its database restarts, and never reconnects (see `outages`)
+    a simulated n1 reads a request, and neither answers nor refuses it (see `ignored_requests`)
+"""
+
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
+from chaosctl.analysis.checks.liveness.outages import find_outage
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import (
+    Exited,
+    NoInitOk,
+    Ready,
+    RecoveredLate,
+    RunnerEvent,
+    Started,
+)
+from chaosctl.analysis.history.events import events_of, last_event_ns
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_answers
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
+from chaosctl.support.errors import USER_ERROR_PREFIX
+from chaosctl.support.units import NS_PER_S
+
+MAX_SHOWN_EXITS = 6
+
+
+class Progress:
+    """No node exits on its own, and after the last fault every node serves again within `recovery_timeout`.
+
+    chaosctl always checks this. Each kind of operation must work again, and all final reads must be answered. In a
+    simulation, a running node must also answer or refuse every request that it reads, even in a partition.
+    """
+
+    rank: ClassVar[Rank] = Rank.PROGRESS
+    needs: ClassVar[tuple[str, ...]] = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        # A failed exit is certain even in an incomplete recording.
+        if _is_incomplete(recording) and not _failed_exits(recording):
+            return untested("The recording is incomplete, so this check has no result.")
+
+        # Causes come before their effects: a dead database makes a node exit, and a node that exits does not serve.
+        for find in (_find_dead_server, _find_failed_exit, _find_hung_restart, find_outage, _find_silent_node):
+            if finding := find(recording):
+                return finding
+
+        if not any(call.is_answered for call in calls_of(recording)):
+            return too_few_answers(recording, "No node served any operation.")
+        waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
+        wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for that." if waited_ns else ""
+        return passed(f"The system served at the end.{wait_remark}")
+
+
+def _is_incomplete(recording: Recording) -> bool:
+    """Return whether the run was cut short, or one of chaosctl's built-in patterns raised an exception."""
+    return not recording.complete or any(event.bug is not None for event in events_of(recording, Exited))
+
+
+def _find_dead_server(recording: Recording) -> CheckResult | None:
+    """Find a database or broker that chaosctl could not restart. It is not under test, so the result is unknown."""
+    exits_during_start = [event for event in events_of(recording, Exited) if event.was_starting]
+    for failed_start in (*exits_during_start, *events_of(recording, NoInitOk)):
+        if failed_start.node in recording.info.server_nodes and not _became_ready(recording, failed_start):
+            advice = "See its stderr.log, or raise its start_timeout."
+            return untested(f"chaosctl could not start the server {failed_start.node} again. {advice}")
+    return None
+
+
+def _find_failed_exit(recording: Recording) -> CheckResult | None:
+    """Find nodes that exited on their own. The first exit is the reason, and the others are evidence."""
+    exits = _failed_exits(recording)
+    if not exits:
+        return None
+    first, *others = exits[:MAX_SHOWN_EXITS]
+    why = f"{_exit_evidence(first).text}."
+    restart_may_help = not first.was_starting and not first.error.startswith(USER_ERROR_PREFIX)
+    if restart_may_help:
+        why += ' If nodes may exit, set system.on_exit = "restart".'
+    return violated(why, *map(_exit_evidence, others), exits=len(exits))
+
+
+def _find_hung_restart(recording: Recording) -> CheckResult | None:
+    """Find a restarted node that never answered `init`."""
+    for event in events_of(recording, NoInitOk):
+        if event.incarnation > 0 and not _became_ready(recording, event):
+            since_ns = max(start.time for start in events_of(recording, Started) if start.node == event.node)
+            why = f"{event.node} could not start again: init got {event.why}."
+            return overdue(why, since_ns=since_ns, waits_for=(), until_ns=last_event_ns(recording))
+    return None
+
+
+def _find_silent_node(recording: Recording) -> CheckResult | None:
+    """Find a simulated node that was running, but never answered a request."""
+    # An ignored request makes its client time out. Without a timeout, we need not search the message log.
+    has_timeouts = any(call.error == "net-timeout" for call in calls_of(recording))
+    if not recording.info.is_simulated or not has_timeouts:
+        return None
+    ignored = ignored_in_simulation(recording)
+    return report_ignored_requests(recording, ignored, although="it was running") if ignored else None
+
+
+def _failed_exits(recording: Recording) -> list[Exited]:
+    """Return the exits that count against the system. If nodes may exit, they must still be able to start."""
+    unexpected = [event for event in events_of(recording, Exited) if not event.expected and event.bug is None]
+    if recording.info.tolerates_exits:
+        return [event for event in unexpected if not _became_ready(recording, event)]
+    return unexpected
+
+
+def _became_ready(recording: Recording, event: RunnerEvent) -> bool:
+    """Return whether the process of this event, or a later one of its node, answered `init`.
+
+    The `incarnation` of a process is the number of restarts that its node had before it.
+    """
+    return any(
+        ready.node == event.node and ready.incarnation >= event.incarnation for ready in events_of(recording, Ready)
+    )
+
+
+def _exit_evidence(event: Exited) -> Evidence:
+    again = " again" if event.incarnation > 0 else ""
+    how_it_ended = f"could not start{again}: it exited" if event.was_starting else "exited on its own"
+    error = f": {event.error!r}" if event.error else ""
+    return timed_evidence(f"{event.node} {how_it_ended}", event.time, f" with status {event.status}{error}")

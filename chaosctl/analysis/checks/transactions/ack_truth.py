@@ -1,0 +1,244 @@
+"""The check `ack-truth`: a transfer takes effect if its client got an acknowledgement, and never if it was refused.
+
+The nodes of built-in patterns report their transactions, and the check compares these with the requests of clients.
+A request has no transaction ID, so the check groups both by their *legs*, the changes by account. To move 5 from a0 to
+a1 has the legs (("a0", -5), ("a1", 5)). If three such requests were acknowledged, but only two such transactions exist,
+that is a violation. If the third transaction exists and can still commit, the result is only *overdue*.
+
+Other nodes report nothing. There, the answers give a lower and an upper bound for each account, and the final *audit*,
+a client's read of all balances, must lie between them.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.evidence import (
+    MAX_EXAMPLES,
+    audit_evidence,
+    client_name,
+    event_evidence,
+    legs_text,
+    operation_evidence,
+    value_text,
+)
+from chaosctl.analysis.history.balances import (
+    Audit,
+    Legs,
+    balance_reads,
+    calls_by_legs,
+    final_audits,
+    opening_balances,
+    unit_of,
+    with_text_keys,
+)
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.event_types.transactions import Aborted, Committed
+from chaosctl.analysis.history.events import was_emitted
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import Transaction, settled_by_ns, transactions_of
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, most_severe, overdue, passed, violated
+
+
+class AckTruth:
+    """An acknowledged transfer or order takes effect, and a refused one never does.
+
+    Your own nodes report no commits: there the final balances must fit the answers that clients received.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        nodes_report_transactions = was_emitted(recording, "prepared")
+        return _judge_commits(recording) if nodes_report_transactions else _judge_balances(recording)
+
+
+# Nodes that report their transactions.
+
+
+def _judge_commits(recording: Recording) -> CheckResult:
+    """Group requests and transactions by their legs, and compare the numbers in each group."""
+    calls = calls_by_legs(recording)
+    transactions: dict[Legs, list[Transaction]] = {legs: [] for legs in calls}
+    for transaction in transactions_of(recording).values():
+        if legs := _known_legs(transaction):
+            transactions.setdefault(legs, []).append(transaction)
+        elif transaction.events_of_type(Committed):
+            return not_applicable(recording, f"{transaction.gid} was committed, but no node reported its effects.")
+
+    findings = (
+        _find_too_few_commits(recording, legs, calls[legs], group) or _find_too_many_commits(legs, calls[legs], group)
+        for legs, group in transactions.items()
+    )
+    if finding := most_severe(findings):
+        return finding
+
+    outcomes = Counter(call.outcome for group in calls.values() for call in group)
+    if not outcomes["ok"]:
+        return too_few_operations(recording, "No client received the outcome of a transaction.")
+    why = "Every acknowledged request took effect, and no refused one did."
+    return passed(why, ok=outcomes["ok"], transfers=outcomes.total())
+
+
+def _known_legs(transaction: Transaction) -> Legs | None:
+    """Return a transaction's legs, or None if the nodes have not reported all of them.
+
+    A transfer only moves money or goods, so its legs add up to zero. If they do not, a node's part is missing.
+    """
+    effects = transaction.effects or {}
+    legs = tuple(sorted((account, change) for account, change in effects.items() if change))
+    totals: Counter[str] = Counter()
+    for account, change in legs:
+        totals[unit_of(account)] += change
+    if not legs or any(totals.values()):
+        return None
+    return legs
+
+
+def _find_too_few_commits(
+    recording: Recording, legs: Legs, calls: list[Call], transactions: list[Transaction]
+) -> CheckResult | None:
+    """Among requests and transactions with the same legs, find more acknowledgements than commits.
+
+    A node may acknowledge a transfer before all nodes have committed it. So an incomplete transaction can be:
+
+    - under way: it was still active just before the run ended, and counts like a committed one;
+    - stuck: it should have finished, but no node has aborted it. It may yet commit, so the result is overdue;
+    - aborted: it will never commit, so an acknowledgement that depends on it is a violation.
+    """
+    settled_ns = settled_by_ns(recording)
+    acknowledged = [call for call in calls if call.outcome == "ok"]
+    incomplete = [transaction for transaction in transactions if not transaction.is_committed]
+    committed_count = len(transactions) - len(incomplete)
+    under_way_count = sum(transaction.is_under_way(settled_ns) for transaction in incomplete)
+    if len(acknowledged) <= committed_count + under_way_count:
+        return None
+
+    transfer_text = legs_text(legs)
+    why = f"{len(acknowledged)} transfers of {transfer_text} were acknowledged, but only {committed_count} took effect."
+    evidence = [*_answer_evidence(acknowledged, transfer_text), *_branch_evidence(incomplete)]
+    may_commit = [transaction for transaction in incomplete if not transaction.events_of_type(Aborted)]
+    if len(acknowledged) > committed_count + len(may_commit):
+        return violated(why, *evidence)
+
+    since_ns = min(map(_last_event_ns, may_commit))
+    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+
+
+def _last_event_ns(transaction: Transaction) -> int:
+    return max(branch.last_event.time for branch in transaction.branches.values())
+
+
+def _find_too_many_commits(legs: Legs, calls: list[Call], transactions: list[Transaction]) -> CheckResult | None:
+    """Find more commits than requests that were not refused. A request without an answer may have committed."""
+    transfer_text = legs_text(legs)
+    acknowledged = [call for call in calls if call.outcome == "ok"]
+    refused = [call for call in calls if call.outcome == "fail"]
+    committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
+    if committed and not calls:
+        return violated(f"Nodes moved {transfer_text}, but no client requested this.", *_branch_evidence(committed))
+    if len(committed) > len(calls) - len(refused):
+        why = (
+            f"{len(committed)} transfers of {transfer_text} took effect, "
+            f"but of {len(calls)} requests {len(refused)} were refused."
+        )
+        return violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
+    return None
+
+
+def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence]:
+    for call in calls[:MAX_EXAMPLES]:
+        outcome = "received an acknowledgement" if call.outcome == "ok" else "was refused"
+        yield operation_evidence(call.last, f"{client_name(call.last)} asked to move {transfer_text} and {outcome}")
+
+
+def _branch_evidence(transactions: list[Transaction]) -> Iterator[Evidence]:
+    """Cite the last event of each branch, which is one node's part of a transaction."""
+    for transaction in transactions[:MAX_EXAMPLES]:
+        for branch in transaction.branches.values():
+            step = branch.last_event.name.replace("_", " ")
+            yield event_evidence(branch.last_event, f"{step} {transaction.gid}, its last event about it,")
+
+
+# Nodes that report nothing.
+
+
+class _Transfer(NamedTuple):
+    call: Call
+    source: str
+    target: str
+    amount: int
+
+
+def _judge_balances(recording: Recording) -> CheckResult:
+    """Compare the final balances with the answers that clients received."""
+    calls = calls_of(recording, "transfer")
+    opening = opening_balances(recording)
+    audits = final_audits(recording) or _last_read_as_audit(recording)
+    # The bounds say nothing about acknowledgements or refusals unless a client got one before an audit began.
+    last_audit_ns = max((audit.call.invoked.time for audit in audits), default=0)
+    has_earlier_answer = any(call.outcome != "info" and call.last.time < last_audit_ns for call in calls)
+    if not opening or not has_earlier_answer:
+        why = "Nothing was compared. This needs answered transfers, and balances before and after them."
+        return too_few_operations(recording, why)
+
+    transfers = _possible_transfers(calls)
+    if transfers is None:
+        return not_applicable(recording, "The values of some transfers are not of the form {from, to, amount}.")
+    for audit in audits:
+        if violation := _find_impossible_balance(audit, opening, transfers):
+            return violation
+    acknowledged = sum(call.outcome == "ok" for call in calls)
+    return passed("The final balances fit the answers that clients received.", ok=acknowledged)
+
+
+def _possible_transfers(calls: list[Call]) -> list[_Transfer] | None:
+    """Return the transfers that were not refused, or None if one of them is malformed."""
+    transfers = []
+    for call in calls:
+        if call.outcome == "fail":
+            continue
+        match call.invoked.value:
+            case {"from": source, "to": target, "amount": amount} if type(amount) is int:
+                transfers.append(_Transfer(call, str(source), str(target), amount))
+            case _:
+                return None
+    return transfers
+
+
+def _last_read_as_audit(recording: Recording) -> list[Audit]:
+    """Jepsen's bank test has no audits. Its last read of all balances serves as one."""
+    reads = balance_reads(recording)
+    if not reads:
+        return []
+    return [Audit(reads[-1].last.node, reads[-1], with_text_keys(reads[-1].result))]
+
+
+def _find_impossible_balance(audit: Audit, opening: dict[str, int], transfers: list[_Transfer]) -> CheckResult | None:
+    """Find a balance that no choice of the transfers can explain.
+
+    The audit must include a transfer that was acknowledged before the audit began. It may include any other transfer
+    that was not refused. Say a0 opens with 100, a transfer of 5 from a0 was acknowledged, and one of 20 from a0 got no
+    answer. Then a0 holds at least 75 and at most 95.
+    """
+    lowest = Counter(opening)
+    highest = Counter(opening)
+    for call, source, target, amount in transfers:
+        lowest[source] -= amount
+        highest[target] += amount
+        if call.outcome == "ok" and call.last.time < audit.call.invoked.time:
+            highest[source] -= amount
+            lowest[target] += amount
+
+    for account, balance in audit.balances.items():
+        if account in opening and not lowest[account] <= balance <= highest[account]:
+            bound = f"at least {lowest[account]}" if balance < lowest[account] else f"at most {highest[account]}"
+            why = f"At the end, {account} holds {balance}. After the acknowledged transfers, it must hold {bound}."
+            related = [
+                operation_evidence(call.last, f"acknowledged: {value_text(call.invoked.value)}")
+                for call, source, target, _ in transfers
+                if call.outcome == "ok" and account in (source, target)
+            ]
+            return violated(why, audit_evidence(audit), *related[-MAX_EXAMPLES:])
+    return None

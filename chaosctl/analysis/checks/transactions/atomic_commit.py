@@ -1,0 +1,295 @@
+"""Checks for atomic commit: all participants reach the same outcome, apply it once, and release what they hold.
+
+A participant that contradicts another one is a violation. One that has not followed the decision yet is only *overdue*:
+that fails a check if the system had enough time. After the clients stop, it gets a *grace period* to finish its work.
+
+The properties are from J. Gray and L. Lamport, "Consensus on Transaction Commit" (2006), section 2. Heuristic decisions
+are from X/Open, "Distributed Transaction Processing: The XA Specification" (1991): they may break atomicity, but the
+participant must report the damage.
+
+A `gid` is the ID of a transaction, and a *branch* is one participant's part of it. A branch is *in doubt* from its
+prepare until it commits or aborts. A *heuristic decision* ends that doubt without the coordinator.
+
+    branch on n1           branch on n2
+    prepared, committed    prepared, committed    atomic
+    prepared, committed    prepared               overdue: n2 is in doubt
+    prepared, committed    prepared, aborted      violation
+"""
+
+from operator import attrgetter
+from typing import ClassVar, Literal
+
+from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, audit_evidence, event_evidence
+from chaosctl.analysis.history.balances import Replay, replays_of
+from chaosctl.analysis.history.deliveries import dead_letters
+from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.history.event_types.transactions import (
+    Aborted,
+    Committed,
+    Decided,
+    Frozen,
+    HeuristicDecision,
+    HeuristicMixed,
+    Prepared,
+    TransactionEvent,
+    VotedNo,
+)
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import (
+    Transaction,
+    branches_of,
+    settled_by_ns,
+    transactions_of,
+    transfer_id_of,
+)
+from chaosctl.analysis.verdict.advice import still_settling, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, overdue, passed, untested, violated
+from chaosctl.support.units import NS_PER_S
+
+
+class AtomicCommit:
+    """Either all participants commit a transaction, or none does.
+
+    The decision never changes, unless a disk lost the first one.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        transactions = transactions_of(recording).values()
+        disk_loss_nodes = nodes_with_disk_loss(recording)
+        for transaction in transactions:
+            if violation := _find_mixed_outcome(transaction) or _find_reversed_decision(transaction, disk_loss_nodes):
+                return violation
+
+        committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
+        if not committed:
+            return too_few_operations(recording, "No transaction was committed.", transactions=len(transactions))
+        counts = {"transactions": len(transactions), "committed": len(committed)}
+        why = "Every transaction had the same outcome on all participants."
+        return _find_missing_commit(recording, committed) or passed(why, **counts)
+
+
+class SingleEffect:
+    """Each participant commits a transaction at most once, also if it receives the request again."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("events:committed",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        commit_count = sum(len(branch.events_of_type(Committed)) for branch in branches_of(recording))
+        if not commit_count:
+            return too_few_operations(recording, "No transaction was committed.")
+        finding = _find_second_commit(recording)
+        if finding is None or finding.valid is Verdict.UNKNOWN:
+            finding = _find_unexplained_balances(recording) or finding  # A certain violation comes first.
+        return finding or passed("No transaction was committed twice on one node.", commits=commit_count)
+
+
+class NothingInDoubt:
+    """After the grace period, every prepared transaction is committed or aborted."""
+
+    rank: ClassVar[Rank] = Rank.PROGRESS
+    needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        cutoff_ns = settled_by_ns(recording)  # A transaction that was prepared later may still be in progress.
+        prepared = [branch for branch in branches_of(recording) if branch.events_of_type(Prepared)]
+        open_prepares = [branch.last_event for branch in prepared if branch.is_in_doubt]
+        stuck = [prepare for prepare in open_prepares if prepare.time <= cutoff_ns]
+        counts = {"prepared": len(prepared), "in_doubt": len(stuck)}
+        if not stuck:
+            return passed("At the end, no transaction was in doubt.", **counts)
+
+        oldest = min(stuck, key=attrgetter("time"))
+        seconds = (recording.info.end_ns - oldest.time) / NS_PER_S
+        why = f"{oldest.node} was still in doubt about {oldest.gid} at the end, after {seconds:.3f} s."
+        return overdue(why, _step_evidence(oldest), since_ns=oldest.time, waits_for=recording.info.nodes, **counts)
+
+
+class NothingReserved:
+    """After the grace period, no reservation is left."""
+
+    rank: ClassVar[Rank] = Rank.PROGRESS
+    needs: ClassVar[tuple[str, ...]] = ("events:frozen", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        # In Try-Confirm-Cancel, a participant reserves money when it prepares. When a client audits the balances, the
+        # participant lists its reservations in the event `Frozen`. A transaction in doubt rightly holds one, and a
+        # later step may release one. So a list counts only if its node has no such transaction and did nothing after.
+        last_events = {event.node: event for event in events_of(recording, Frozen, Prepared, Committed, Aborted)}
+        in_doubt = {branch.node for branch in branches_of(recording) if branch.is_in_doubt}
+        audits = [event for node, event in last_events.items() if isinstance(event, Frozen) and node not in in_doubt]
+        if not audits:
+            return still_settling(recording, "During every audit, a transaction was in doubt.")
+
+        leaks = [audit for audit in audits if audit.accounts]
+        if not leaks:
+            return passed("At the end, no money was reserved.", audits=len(audits))
+        amounts = ", ".join(f"{amount} of {account}" for account, amount in leaks[0].accounts.items())
+        why = f"At the end, {leaks[0].node} still reserves {amounts}, but no transaction needs it."
+        evidence = event_evidence(leaks[0], f"still had {amounts} reserved")
+        return untested_if_disk_lost(recording, violated(why, evidence, left=len(leaks)))
+
+
+class HeuristicsTold:
+    """A participant that decided on its own, and wrongly, reports it."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        heuristics = {(event.node, event.gid): event for event in events_of(recording, HeuristicDecision)}
+        damage_reports = {(event.node, event.gid): event for event in events_of(recording, HeuristicMixed)}
+        wrong_heuristics = {
+            node_and_gid: event
+            for node_and_gid, event in heuristics.items()
+            if event.decision != _coordinator_decision(recording, event.gid)
+        }
+        counts = {"heuristic": len(heuristics), "mixed": len(wrong_heuristics), "told": len(damage_reports)}
+
+        for node_and_gid, report in damage_reports.items():
+            if node_and_gid not in wrong_heuristics:
+                text = f"reported damage to {report.gid}"
+                why = f"{report.node} {text}, but its decision was right."
+                return untested_if_disk_lost(recording, violated(why, event_evidence(report, text), **counts))
+
+        for node_and_gid, event in wrong_heuristics.items():
+            if node_and_gid not in damage_reports and event.time <= settled_by_ns(recording):
+                text = f"decided {event.decision} on {event.gid}"
+                why = f"{event.node} {text}. This was wrong, and it never reported that."
+                evidence = event_evidence(event, text)
+                finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
+                return untested_if_disk_lost(recording, finding)
+        why = "Nodes reported every wrong heuristic decision." if heuristics else "No node decided heuristically."
+        return passed(why, **counts)
+
+
+# Atomicity.
+
+
+def _find_mixed_outcome(transaction: Transaction) -> CheckResult | None:
+    """Find a transaction that one participant committed, although one aborted it or voted no.
+
+    A vote of no counts only if it is the last step of its branch. A participant may vote yes when it is asked again.
+    """
+    commits = transaction.events_of_type(Committed)
+    last_steps = [branch.last_event for branch in transaction.branches.values() if not branch.events_of_type(Committed)]
+    final_no_votes = [event for event in last_steps if isinstance(event, VotedNo)]
+    objections = [*transaction.events_of_type(Aborted), *final_no_votes]
+    if not commits or not objections:
+        return None
+
+    commit = commits[0]
+    # An objection of another node makes the clearer example.
+    objection = next((event for event in objections if event.node != commit.node), objections[0])
+    why = f"{commit.node} committed {transaction.gid}, but {objection.node} {_step_verb(objection)} it."
+    return violated(why, _step_evidence(commit), _step_evidence(objection))
+
+
+def _find_reversed_decision(transaction: Transaction, disk_loss_nodes: set[str]) -> CheckResult | None:
+    """Find a node that changed its decision, unless its disk lost data and with it perhaps the first decision."""
+    first_decisions: dict[str, Decided] = {}
+    for later in sorted(transaction.decisions, key=attrgetter("time")):
+        first = first_decisions.setdefault(later.node, later)
+        if later.decision != first.decision and later.node not in disk_loss_nodes:
+            why = f"{later.node} decided {first.decision} on {transaction.gid}, and then {later.decision}."
+            return violated(why, *(event_evidence(event, f"decided {event.decision}") for event in (first, later)))
+    return None
+
+
+def _find_missing_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
+    """Find a participant that has not followed a commit in time.
+
+    A broker may have set the participant's message aside as a *dead letter*. An operator can still have it delivered,
+    so the result is then unknown.
+    """
+    cutoff_ns = settled_by_ns(recording)  # A later decision may still be on its way to the participants.
+    dead_gids = dead_letters(recording)
+    inconclusive = None
+    for transaction in committed:
+        missing = sorted(transaction.participants - {commit.node for commit in transaction.events_of_type(Committed)})
+        if missing and transaction.is_decided_by(cutoff_ns):
+            if transaction.gid not in dead_gids:
+                return _report_partial_commit(recording, transaction, missing)
+            why = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
+            inconclusive = untested(f"{why} {REDELIVER_ADVICE}")
+    return inconclusive
+
+
+def _report_partial_commit(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
+    """Report a transaction that the `missing` participants have not committed yet."""
+    first = transaction.events_of_type(Committed)[0]
+    branches = transaction.branches
+    evidence = [_step_evidence(first)]
+    evidence += [_step_evidence(branches[node].last_event) for node in missing if node in branches]
+    if silent := [node for node in missing if node not in branches]:
+        evidence.append(Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}"))
+    why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
+    return overdue(why, *evidence, since_ns=first.time, waits_for=recording.info.nodes)
+
+
+# Transactions that took effect twice.
+
+
+def _find_second_commit(recording: Recording) -> CheckResult | None:
+    """Find a branch with two commits. The result is unknown if all such branches are on disks that lost data."""
+    inconclusive = None
+    for branch in branches_of(recording):
+        commits = branch.events_of_type(Committed)
+        if len(commits) > 1:
+            why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
+            if branch.node not in nodes_with_disk_loss(recording):
+                return violated(why, *map(_step_evidence, commits[:2]))
+            inconclusive = untested(f"{why} But its disk may have lost the first commit. {KEEP_DISK_ADVICE}")
+    return inconclusive
+
+
+def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
+    """Find a node whose commits do not add up to its final balances: it may have applied one twice without an event."""
+    for replay in replays_of(recording):
+        fits_balances = replay.included is not None
+        if not fits_balances and replay.is_certain:  # Certain: no commit came after the balances were read.
+            return _report_unexplained_balances(replay)
+    return None
+
+
+def _report_unexplained_balances(replay: Replay) -> CheckResult:
+    actual = replay.audit.balances
+    expected = replay.expected
+    account = min(account for account in actual | expected if actual.get(account) != expected.get(account))
+    related = [commit.event for commit in replay.commits if account in commit.effects]
+    return violated(
+        f"The commits of {replay.audit.node} do not explain its final balances.",
+        audit_evidence(replay.audit),
+        Evidence(f"{account} has {actual.get(account)}, and its commits make it {expected.get(account)}"),
+        *map(_step_evidence, related[-MAX_EXAMPLES:]),
+    )
+
+
+# Heuristic decisions.
+
+
+def _coordinator_decision(recording: Recording, gid: str) -> Literal["commit", "abort"]:
+    """Return the coordinator's decision. Without one, the transaction is presumed to abort."""
+    transaction = transactions_of(recording).get(gid)
+    if transaction and any(event.decision == "commit" for event in transaction.decisions):
+        return "commit"
+    return "abort"
+
+
+# Wording.
+
+
+def _step_evidence(event: TransactionEvent) -> Evidence:
+    return event_evidence(event, f"{_step_verb(event)} {_transaction_text(event.gid)}")
+
+
+def _step_verb(event: TransactionEvent) -> str:
+    return "voted no on" if isinstance(event, VotedNo) else event.name
+
+
+def _transaction_text(gid: str) -> str:
+    return f"the compensation of {transfer_id_of(gid)}" if gid.endswith("/back") else gid

@@ -1,0 +1,212 @@
+"""The check `conservation`: over all nodes, money and goods neither appear nor disappear.
+
+An *audit* is a client's read of all balances on one node. The audits of different nodes are not a consistent cut
+(K. M. Chandy, L. Lamport, "Distributed Snapshots", 1985): a transfer in progress may be in one audit and not yet in
+another. So the total must be right only at the end, after such transfers are subtracted.
+
+For example, a0 and a1 are on different nodes and open with 100 each. The final audits find 95 and 100, a *surplus*
+of -5:
+
+    a transfer of 5 has only just left a0    passes
+    that transfer is stuck                   overdue
+    there is no such transfer                violation
+
+Nothing needs subtracting if one answer has all accounts: the audit of a full replica, or a read in Jepsen's bank test.
+"""
+
+from collections import Counter
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.check import REDELIVER_ADVICE
+from chaosctl.analysis.checks.evidence import (
+    MAX_EXAMPLES,
+    audit_evidence,
+    client_name,
+    count_text,
+    event_evidence,
+    operation_evidence,
+    value_text,
+)
+from chaosctl.analysis.history.balances import (
+    Audit,
+    Replay,
+    balance_reads,
+    final_audits,
+    opening_balances,
+    replays_of,
+    unit_of,
+    unreported_commits,
+)
+from chaosctl.analysis.history.calls import calls_of, successful_calls
+from chaosctl.analysis.history.deliveries import dead_letters
+from chaosctl.analysis.history.event_types.transactions import Aborted, Committed
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import last_activity_ns, settled_by_ns, transactions_of, transfer_id_of
+from chaosctl.analysis.verdict.advice import not_applicable, still_settling, too_few_final_reads, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, overdue, passed, untested, violated
+
+
+class Conservation:
+    """No money or goods appear or disappear: the final totals equal the first ones.
+
+    In a history without audits, such as one of Jepsen's bank test, all reads of all accounts must have the same total.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:audit|read", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if not calls_of(recording, "audit"):
+            return _judge_reads(recording)
+        opening = opening_balances(recording)
+        if not opening:
+            return not_applicable(recording, "The options do not contain the opening balances.")
+
+        audits = final_audits(recording)
+        is_replicated = len(audits) > 1 and all(audit.balances.keys() == opening.keys() for audit in audits)
+        if is_replicated:
+            return _judge_replicas(audits, sum(opening.values()))
+        return _judge_shards(recording, audits, opening)
+
+
+def _judge_reads(recording: Recording) -> CheckResult:
+    """Every read of all accounts must have the declared total, or else the total of the first read."""
+    reads = balance_reads(recording)
+    info = recording.info
+    if len(reads) < len(successful_calls(recording, "read")):
+        return not_applicable(recording, "Some reads did not return all balances as whole numbers.")
+
+    if info.initial is not None or info.initial_by_key:
+        expected = sum(info.initial_value(account) or 0 for account in reads[0].result)
+    elif len(reads) > 1:
+        expected = sum(reads[0].result.values())
+    else:
+        why = "Nothing was compared: the opening balances are unknown, and there was only one read."
+        return too_few_operations(recording, why)
+
+    for read in reads:
+        total = sum(read.result.values())
+        if total != expected:
+            evidence = operation_evidence(read.last, f"{client_name(read.invoked)} read {value_text(read.result)}")
+            return violated(f"The balances added up to {expected}, but a later read found {total}.", evidence)
+    return passed(f"{count_text(len(reads), 'read')} compared: the balances always added up to {expected}.")
+
+
+def _judge_replicas(audits: list[Audit], expected: int) -> CheckResult:
+    """Every node holds all accounts, so each audit must have the full total."""
+    for audit in audits:
+        total = sum(audit.balances.values())
+        if total != expected:
+            why = f"The accounts of {audit.node} add up to {total} instead of {expected}."
+            return violated(why, audit_evidence(audit))
+    return passed("On every node, the accounts add up to the opening total.", total=expected)
+
+
+def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, int]) -> CheckResult:
+    """Every account is on one node, so the audits together must have the full total."""
+    holder_counts = Counter(account for audit in audits for account in audit.balances)
+    if len(holder_counts) < len(opening):
+        why = f"The final audits found only {len(holder_counts)} of {len(opening)} accounts."
+        return too_few_final_reads(recording, why)
+    if shared := sorted(account for account, count in holder_counts.items() if count > 1):
+        why = f"Several nodes claim to hold the same account: {', '.join(shared[:MAX_EXAMPLES])}."
+        return not_applicable(recording, why)
+
+    surplus_by_unit: Counter[str] = Counter()  # Money and goods are counted apart.
+    for audit in audits:
+        for account, balance in audit.balances.items():
+            surplus_by_unit[unit_of(account)] += balance - opening.get(account, 0)
+    findings = (_judge_surplus(recording, audits, unit, amount) for unit, amount in surplus_by_unit.items() if amount)
+    total = sum(sum(audit.balances.values()) for audit in audits)
+    return most_severe(findings) or passed("The final balances add up to the opening total.", total=total)
+
+
+# Audits that do not add up. A `gid` is the ID of a transaction, which is the same on all nodes.
+
+
+class _BegunTransfers(NamedTuple):
+    """The gids of the transactions that at least one node has committed."""
+
+    in_progress: set[str]
+    """Those that were decided so shortly before the end that other nodes need not have committed them yet."""
+    due: set[str]
+    """All others. By the end, each must be complete or undone, and so must leave the total unchanged."""
+
+
+def _begun_transfers(recording: Recording) -> _BegunTransfers:
+    settled_ns = settled_by_ns(recording)
+    begun = _BegunTransfers(in_progress=set(), due=set())
+    for gid, transaction in transactions_of(recording).items():
+        if not transaction.events_of_type(Committed):
+            continue
+        if transaction.is_decided_by(settled_ns) or transaction.events_of_type(Aborted):
+            begun.due.add(gid)
+        else:
+            begun.in_progress.add(gid)
+    return begun
+
+
+def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus: int) -> CheckResult:
+    """Decide whether transfers in progress, stuck transfers or nothing explain a surplus, which may be negative."""
+    in_progress, due = _begun_transfers(recording)
+
+    # A replay applies a node's commits to its opening balances until they equal its audit. That tells us which commits
+    # the audit includes. Unless we know this for every audit, we cannot subtract the transfers in progress.
+    replays = replays_of(recording)
+    explained_audits = sum(replay.included is not None for replay in replays)
+    if in_progress and explained_audits < len(audits):
+        why = f"The final audits do not add up, but {len(in_progress)} transfers were still in progress."
+        return still_settling(recording, why)
+
+    change_by_gid = _audited_change_by_gid(replays, unit)
+    if surplus == sum(change_by_gid[gid] for gid in in_progress):
+        return passed("The final audits add up, including transfers in progress.", on_their_way=surplus)
+
+    # A database server shows a commit before its node reports it. So an audit may include a transaction that is still
+    # "in doubt" in the recording: prepared, but neither committed nor aborted.
+    for audit in audits:
+        if in_doubt := unreported_commits(recording, audit.node):
+            why = f"The final audits do not add up, but {audit.node} was still in doubt about {in_doubt[0].event.gid}."
+            return still_settling(recording, why)
+
+    stuck = [gid for gid, change in change_by_gid.items() if change and gid in due]
+    return _report_wrong_total(recording, audits, unit, surplus, change_by_gid, stuck)
+
+
+def _report_wrong_total(
+    recording: Recording, audits: list[Audit], unit: str, surplus: int, change_by_gid: Counter[str], stuck: list[str]
+) -> CheckResult:
+    """Report a surplus. It is only overdue if it would vanish once the `stuck` transfers complete."""
+    direction = "more" if surplus > 0 else "less"
+    why = f"The final audits found {abs(surplus)} units of {unit} {direction} than at the start."
+    evidence = [audit_evidence(audit) for audit in audits]
+    for gid in stuck[:MAX_EXAMPLES]:
+        commit = transactions_of(recording)[gid].events_of_type(Committed)[0]
+        evidence.append(event_evidence(commit, f"committed {gid}, which changed the total by {change_by_gid[gid]:+}"))
+
+    if not stuck or surplus != change_by_gid.total():  # Even if all transfers completed, the total would be wrong.
+        return violated(why, *evidence)
+
+    # A dead letter is a message whose delivery was given up. Its transfer waits for an operator, not for more time.
+    dead_transfers = {transfer_id_of(gid) for gid in dead_letters(recording)}
+    if dead_transfers.issuperset(stuck):
+        examples = ", ".join(sorted(dead_transfers)[:MAX_EXAMPLES])
+        return untested(f"{why} But dead letters are pending: {examples}. {REDELIVER_ADVICE}")
+
+    idle_since_ns = last_activity_ns(recording)
+    since_ns = min(idle_since_ns[gid] for gid in stuck if gid not in dead_transfers)
+    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+
+
+def _audited_change_by_gid(replays: list[Replay], unit: str) -> Counter[str]:
+    """Return how much each transfer added to the audited total.
+
+    A transfer of 5 that has left one account and not reached the other added -5. Once it arrives, or a compensating
+    transaction returns the money, it has added 0.
+    """
+    change_by_gid: Counter[str] = Counter()
+    for replay in replays:
+        for commit in replay.included or ():
+            change = sum(amount for account, amount in commit.effects.items() if unit_of(account) == unit)
+            change_by_gid[transfer_id_of(commit.event.gid)] += change
+    return change_by_gid

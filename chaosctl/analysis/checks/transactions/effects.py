@@ -1,0 +1,219 @@
+"""The check `effects`: an application did what it acknowledged, completely, and not twice.
+
+An *effect* is what an operation leaves behind under its ID, such as a payment. The operation's *contract* says which
+effects it must have, and a *trace* counts the effects of one ID. For acknowledged orders that must be paid once:
+
+    ID    order    payment
+    a     1        1          complete
+    b     1        0          incomplete: late or lost
+    c     1        2          violation
+
+A missing effect may only be late, because a job queue can retry work after minutes. So the runner waits at the end
+(runner/application.py), and queries the effects and the *pending* work, such as the length of a queue. This check
+judges the last result of these queries, the *final reading*.
+
+A missing effect counts as lost if no work was pending, or if the experiment's deadline had passed. Otherwise it is only
+*suspected*: the result is unknown, and tells the user how to get a definite one.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import at_time, count_text
+from chaosctl.analysis.history.effects import (
+    FinalReading,
+    RequestAttempt,
+    Trace,
+    attempts_of,
+    final_reading,
+    final_traces,
+)
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.liveness import as_suspected
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
+from chaosctl.support.units import NS_PER_S
+
+MAX_SHOWN_OPERATIONS = 4
+
+WAIT_LONGER_ADVICE = "Shorten the application's timers, or wait longer with expect.deadline."
+
+
+class Effects:
+    """Each operation that an application acknowledged has its effects. Any other has all of them, or none.
+
+    `[expect.effects]` names them. A missing effect fails only if nothing is `pending`, or after the `deadline`.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        final = final_reading(recording)
+        traces = final_traces(recording)
+        if final is None:
+            return untested("No effects were read. Use this check with [expect.effects].")
+        if final.reading.error:
+            return untested(f"The effects could not be read at the end. Check {final.reading.error}")
+
+        attempts = attempts_of(recording)
+        violations = [
+            *_find_duplicates(final, traces),
+            *_find_reused_ids(attempts),
+            *_find_surplus_ids(final, traces, attempts),
+        ]
+        if violations:
+            return violations[0]
+
+        incomplete = [trace for trace in traces if trace.is_incomplete]
+        if incomplete:
+            return _judge_incomplete(recording, final, incomplete)
+        if any(final.reading.pending.values()):
+            pending = _pending_text(final)
+            return untested(f"After {_wait_text(final)}, {pending}, and may repeat an effect. {WAIT_LONGER_ADVICE}")
+        return _judge_complete(recording, final, traces)
+
+
+# Effects that happened too often.
+
+
+def _find_duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[CheckResult]:
+    """Find effects that must happen once, but happened several times under one ID."""
+    for operation, contract in final.contracts.items():
+        operation_traces = [trace for trace in traces if trace.operation == operation]
+        for effect in contract.exactly_once:
+            if repeated := [trace for trace in operation_traces if effect in contract.repeated_effects(trace.counts)]:
+                why = f'The effect "{effect}" happened more than once for {count_text(len(repeated), "operation")}.'
+                yield violated(why, *map(_trace_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated))
+
+
+def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
+    """Find an ID in the answers to two operations. The effects of one would hide the loss of the other."""
+    first_attempts: dict[tuple[str, str], RequestAttempt] = {}
+    for attempt in attempts:
+        row = attempt.row
+        if row.type != "ok":
+            continue
+        earlier = first_attempts.setdefault((row.f, row.value), attempt)
+        if earlier.key != attempt.key:  # Retries of one operation share their key.
+            text = f"{row.f} returned it {at_time(earlier.row.time)} and {at_time(row.time)}"
+            evidence = Evidence(text, operations=(earlier.row.index, row.index), time_ns=row.time)
+            yield violated(f"Two different operations got the ID {row.value}.", evidence)
+
+
+def _find_surplus_ids(
+    final: FinalReading, traces: list[Trace], attempts: list[RequestAttempt]
+) -> Iterator[CheckResult]:
+    """Find an effect that happened more often than clients sent its operation, not counting retries.
+
+    If the application chooses the IDs, a retried order can be paid again under a new ID. Each ID then has one payment,
+    so `_find_duplicates` finds nothing, but there are more payments than orders.
+    """
+    for operation, contract in final.contracts.items():
+        sent_count = len({attempt.key for attempt in attempts if attempt.row.f == operation})
+        for effect in contract.exactly_once:
+            effect_count = sum(trace.counts[effect] for trace in traces if trace.operation == operation)
+            if effect_count > sent_count:
+                operations = count_text(sent_count, "operation")
+                why = f'The effect "{effect}" happened {effect_count} times for only {operations}.'
+                yield violated(
+                    why, Evidence(f"{operation} was repeated under a new ID"), duplicated=effect_count - sent_count
+                )
+
+
+# Effects that are missing.
+
+
+def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: list[Trace]) -> CheckResult:
+    """Report the lost operations as overdue. If all may merely be late, they are only suspected."""
+    lost = [trace for trace in incomplete if final.is_conclusive or _was_never_stored(final, trace)]
+    # Acknowledged operations make the better examples, so they come first.
+    reported = sorted(lost or incomplete, key=lambda trace: not trace.is_acknowledged)
+    evidence = [_trace_evidence(trace) for trace in reported[:MAX_SHOWN_OPERATIONS]]
+    why = f"{count_text(len(reported), 'operation')} had incomplete effects after {_wait_text(final)}"
+    if not lost:
+        return as_suspected(untested(f"{why}.", *evidence, incomplete=len(reported)), _why_inconclusive(final))
+
+    # `verdict.liveness` fails the check only if the application had `needs_ns` without delays of a busy machine. The
+    # runner has extended its wait by `overtime_ns` to make up for such delays, so that part is not required.
+    required_wait_ns = final.until_ns - final.since_ns - final.overtime_ns
+    return overdue(
+        f"{why}, and {_why_lost(final)}.",
+        *evidence,
+        since_ns=final.since_ns,
+        until_ns=final.until_ns,
+        needs_ns=required_wait_ns,
+        waits_for=recording.info.nodes,
+        incomplete=len(reported),
+    )
+
+
+def _was_never_stored(final: FinalReading, trace: Trace) -> bool:
+    """Return whether a request left nothing behind, so that waiting longer cannot bring its effects.
+
+    That is so if it has no effect, no work is pending, and no commit for it reached a server that could queue work.
+    """
+    if any(trace.counts.values()) or any(final.reading.pending.values()):
+        return False
+    return trace.attempt is not None and trace.attempt.key in final.never_stored
+
+
+def _judge_complete(recording: Recording, final: FinalReading, traces: list[Trace]) -> CheckResult:
+    """Pass, unless no operation was acknowledged."""
+    outcomes = Counter(trace.outcome for trace in traces if trace.is_acknowledged)
+    if not outcomes:
+        return too_few_operations(recording, "No operation with effects was acknowledged.")
+    why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the right effects after {_wait_text(final)}"
+    if names := _outcome_names(final):
+        breakdown = ", ".join(f"{outcomes[name]} {name}" for name in names)
+        why += f" ({breakdown})"
+    caveat = "Nothing was pending." if final.reading.is_idle else "Add [expect.pending] to rule out later duplicates."
+    return passed(f"{why}. {caveat}", acknowledged=outcomes.total())
+
+
+# Wording.
+
+
+def _outcome_names(final: FinalReading) -> list[str]:
+    """Return the names of the valid combinations of effects, each once, in the order of the contracts."""
+    names: list[str] = []
+    for contract in final.contracts.values():
+        names += [name for name in contract.outcomes if name and name not in names]
+    return names
+
+
+def _why_lost(final: FinalReading) -> str:
+    """Explain why the effects that count as lost are not merely late."""
+    if not final.is_conclusive:
+        return "no commit had reached a server"
+    return "nothing was pending" if final.ending == "idle" else "the deadline had passed"
+
+
+def _why_inconclusive(final: FinalReading) -> str:
+    """Explain why missing effects may still come, and what to change."""
+    if final.ending == "backlog":
+        return "Effects were still arriving. Reduce workload.rate, or raise expect.deadline."
+    if any(final.reading.pending.values()):
+        return f"They may be late: {_pending_text(final)}. {WAIT_LONGER_ADVICE}"
+    has_pending_queries = bool(final.reading.pending)
+    advice = WAIT_LONGER_ADVICE if has_pending_queries else "Add [expect.pending] or expect.deadline."
+    return f"They may be late. {advice}"
+
+
+def _pending_text(final: FinalReading) -> str:
+    """Describe the work that the application had not done yet."""
+    amounts = ", ".join(f"{amount} in {name}" for name, amount in final.reading.pending.items() if amount)
+    return f"work was still pending ({amounts})"
+
+
+def _wait_text(final: FinalReading) -> str:
+    return f"a wait of {(final.until_ns - final.since_ns) / NS_PER_S:.1f} s"
+
+
+def _trace_evidence(trace: Trace) -> Evidence:
+    if trace.attempt is None:
+        return Evidence(f"{trace.operation} {trace.id}, whose ID no client received: found {trace.counts_text}")
+    row = trace.attempt.row
+    outcome = "acknowledged" if trace.is_acknowledged else "not acknowledged"
+    text = f"{trace.operation} {trace.id}, {outcome} {at_time(row.time)}: found {trace.counts_text}"
+    return Evidence(text, operations=(row.index,), time_ns=row.time)

@@ -1,0 +1,147 @@
+"""The check `local-conservation`: every audit of a node fits the transactions that this node has committed.
+
+An *audit* is a client's read of all balances on one node. It must include each commit before its request, and none
+after its answer. A commit in between is *concurrent*, and the audit may include all of it or nothing:
+
+    a0 and a1 open with 100 each, and a transfer of 5 is concurrent with the audit
+    100, 100    allowed
+     95, 105    allowed
+     95, 100    violation: half of a transaction
+
+So the check subtracts the opening balances and the earlier commits from the audit. In the last row, a0 -5 remains. Some
+of the concurrent commits must add up to exactly this remainder.
+"""
+
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, operation_evidence
+from chaosctl.analysis.history.balances import (
+    Commit,
+    can_replay,
+    commits_by_node,
+    opening_balances,
+    unreported_commits,
+    uses_database_server,
+)
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.event_types.transactions import Effects
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+
+MAX_CONCURRENT_COMMITS = 10
+"""An audit with more concurrent commits is skipped, because every subset of them must be tried."""
+
+
+class LocalConservation:
+    """Every audit of a node fits its committed transactions, without half of one.
+
+    An audit includes every transaction that was committed before the client requested the audit, and none that was
+    committed after the answer.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("ok:audit", "events:committed")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if not opening_balances(recording):
+            return not_applicable(recording, "The options do not contain the opening balances.")
+
+        compared_count = 0
+        for audit in _all_audits_with_commits(recording):
+            if len(audit.concurrent) <= MAX_CONCURRENT_COMMITS:
+                compared_count += 1
+                if not audit.fits_commits():
+                    return audit.violation()
+
+        if not compared_count:
+            why = "No audit could be compared: the commits before it are not fully known."
+            return too_few_operations(recording, why)
+        return passed("Every audit fits the transactions that its node had committed.", audits=compared_count)
+
+
+_FrozenEffects = frozenset[tuple[str, int]]
+"""`Effects` as (account, change) pairs without zeros, so that equal sums are equal members of a set."""
+
+
+@dataclass(frozen=True)
+class _AuditWithCommits:
+    """An audit, with the commits of its node before and during it."""
+
+    call: Call
+    preceding: list[Commit]
+    """The last few commits before the audit, for the evidence."""
+    concurrent: list[Commit]
+    """The commits that the audit may or may not include."""
+    remainder: _FrozenEffects
+    """The audited balances minus the balances after all commits before the audit."""
+
+    def fits_commits(self) -> bool:
+        """Return whether some subset of the concurrent commits adds up to the remainder."""
+        sums: set[_FrozenEffects] = {frozenset()}  # One for each subset of the commits so far.
+        for commit in self.concurrent:
+            sums |= {_sum_effects(dict(subtotal), commit.effects) for subtotal in sums}
+        return self.remainder in sums
+
+    def violation(self) -> CheckResult:
+        node = self.call.last.node
+        remainder_text = changes_text(sorted(self.remainder))
+        accounts = {account for account, _ in self.remainder}
+        commit_evidence = [
+            event_evidence(commit.event, f"committed {commit.event.gid}: {changes_text(commit.effects.items())}")
+            for commit in self.preceding + self.concurrent
+            if accounts & commit.effects.keys()
+        ]
+        why = f"An audit of {node} found {remainder_text}, but the commits of {node} do not explain this."
+        return violated(
+            why, operation_evidence(self.call.last, f"an audit of {node} found {remainder_text}"), *commit_evidence
+        )
+
+
+def _all_audits_with_commits(recording: Recording) -> Iterator[_AuditWithCommits]:
+    """Yield each successful audit of a node whose commits are all known."""
+    audits_by_node: defaultdict[str, list[Call]] = defaultdict(list)
+    for call in calls_of(recording, "audit"):
+        if call.result is not None:
+            audits_by_node[call.last.node].append(call)
+    for node, audits in audits_by_node.items():
+        if can_replay(recording, node):
+            yield from _node_audits_with_commits(recording, node, audits)
+
+
+def _node_audits_with_commits(recording: Recording, node: str, audits: list[Call]) -> Iterator[_AuditWithCommits]:
+    """Yield a node's audits, which must be in order of invocation.
+
+    If the accounts are in a database server, clients can see a commit before the node reports it. So a commit that was
+    reported after the audit's answer may still be in the audit, and counts as concurrent. So does a transaction that
+    the node prepared without ever reporting its outcome.
+    """
+    opening = opening_balances(recording)
+    has_database_server = uses_database_server(recording)
+    commits = sorted(commits_by_node(recording).get(node, []), key=lambda commit: commit.event.time)
+    unreported = unreported_commits(recording, node)
+
+    earlier_effects: Counter[str] = Counter()
+    earlier_count = 0
+    for audit in audits:
+        while earlier_count < len(commits) and commits[earlier_count].event.time < audit.invoked.time:
+            earlier_effects.update(commits[earlier_count].effects)
+            earlier_count += 1
+
+        first_later = bisect_right(commits, audit.last.time, key=lambda commit: commit.event.time)
+        concurrent = commits[earlier_count:] if has_database_server else commits[earlier_count:first_later]
+        preceding = commits[max(0, earlier_count - MAX_EXAMPLES) : earlier_count]
+
+        accounts = (*audit.result, *earlier_effects)
+        expected = {account: opening.get(account, 0) + earlier_effects[account] for account in accounts}
+        remainder = _sum_effects(audit.result, {account: -balance for account, balance in expected.items()})
+        yield _AuditWithCommits(audit, preceding=preceding, concurrent=concurrent + unreported, remainder=remainder)
+
+
+def _sum_effects(left: Effects, right: Effects) -> _FrozenEffects:
+    """Add two sets of changes, account by account."""
+    sums = {account: left.get(account, 0) + right.get(account, 0) for account in left.keys() | right.keys()}
+    return frozenset((account, change) for account, change in sums.items() if change)

@@ -1,0 +1,187 @@
+"""Checks that outboxes and brokers deliver every message that they stored or acknowledged.
+
+An *outbox* holds the messages that a node has stored but not yet delivered. A *dead letter* is a message that was set
+aside after too many failed deliveries. It waits for an operator.
+
+For example, a broker acknowledges a message that it has only in memory, and crashes. The sender does not send it again,
+so the consumer never receives it. That fails `acknowledged-messages`, even if a reconciler later repairs the transfer
+that the message carried.
+
+Both checks look at the end of the *grace period*, the time that the system gets to finish its work after the clients
+stop. A message that has not arrived by then is *overdue*. That fails a check only if the system had enough time.
+"""
+
+from operator import attrgetter
+from typing import ClassVar
+
+from chaosctl.analysis.checks.check import REDELIVER_ADVICE, untested_if_disk_lost
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
+from chaosctl.analysis.history.deliveries import (
+    AcknowledgedMessage,
+    acknowledged_messages,
+    dead_letters,
+    final_message_states,
+    lost_messages,
+)
+from chaosctl.analysis.history.event_types.runner import ServerStarted, Started
+from chaosctl.analysis.history.event_types.transactions import DeadLettered, MessageEvent, MessageStored, Redelivered
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import settled_by_ns
+from chaosctl.analysis.verdict.liveness import time_advice
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
+from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.support.units import NS_PER_S
+
+
+class NothingLeft:
+    """After the grace period, every message is consumed, taken back or kept as a dead letter.
+
+    A message becomes a dead letter after `max_deliveries` failed deliveries. An operator can have it delivered again.
+    """
+
+    rank: ClassVar[Rank] = Rank.PROGRESS
+    needs: ClassVar[tuple[str, ...]] = ("events:message_stored", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        states = final_message_states(recording)
+        cutoff_ns = settled_by_ns(recording)  # A message that was stored later may still be on its way.
+        undelivered = [event for event in states if isinstance(event, MessageStored) and event.time <= cutoff_ns]
+        dead_letter_count = len(dead_letters(recording))
+        counts = {"messages": len(states), "left": len(undelivered), "dead_letters": dead_letter_count}
+
+        if redelivery := _find_excess_delivery(recording):
+            why = (
+                f"{redelivery.node} delivered {redelivery.message} again after {redelivery.nth} attempts,"
+                " but should have made it a dead letter."
+            )
+            return violated(why, event_evidence(redelivery, f"redelivered {redelivery.message}"), **counts)
+
+        if event := _find_ignored_dead_letter(recording):
+            why = (
+                f"An operator made {event.node} deliver its dead letters again, but it did not deliver {event.message}."
+            )
+            return _report_stuck_message(recording, event, why, f"made {event.message} a dead letter", counts)
+
+        if undelivered:
+            oldest = min(undelivered, key=attrgetter("time"))
+            held_s = (recording.info.end_ns - oldest.time) / NS_PER_S
+            why = f"{oldest.node} still held message {oldest.message} at the end, {held_s:.3f} s after it stored it."
+            return _report_stuck_message(recording, oldest, why, f"stored {oldest.message}", counts)
+
+        if dead_letter_count:
+            return passed("At the end, only dead letters were left.", **counts)
+        return passed("At the end, no message was left.", **counts)
+
+
+class AcknowledgedMessages:
+    """Every message that the message broker acknowledged reaches its consumer."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("events:message_acknowledged", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        messages = acknowledged_messages(recording)
+        cutoff_ns = settled_by_ns(recording)  # A message that was acknowledged later may still be on its way.
+        due = [message for message in messages if message.acknowledgement.time <= cutoff_ns]
+        waiting = [message for message in due if message.finished_ns is None]
+        # Queues keep their order. So a waiting message is lost if its consumer has already received a later one.
+        lost = [message for message in lost_messages(recording) if message.acknowledgement.time <= cutoff_ns]
+        counts = {"acknowledged": len(messages), "lost": len(lost), "undelivered": len(waiting)}
+
+        all_messages_text = f"{len(messages)} messages that {_broker_text(recording)} acknowledged"
+        if not waiting:
+            return passed(f"The consumers received all {all_messages_text}.", **counts)
+        if lost:
+            return overdue(
+                f"{len(lost)} of {all_messages_text} were lost.",
+                *map(_loss_evidence, lost[:MAX_EXAMPLES]),
+                since_ns=lost[0].acknowledgement.time,
+                waits_for={message.consumer for message in lost},
+                **counts,
+            )
+
+        return _judge_waiting_messages(recording, messages, waiting, counts)
+
+
+def _judge_waiting_messages(
+    recording: Recording,
+    messages: list[AcknowledgedMessage],
+    waiting: list[AcknowledgedMessage],
+    counts: dict[str, int],
+) -> CheckResult:
+    """Judge the messages that have not arrived, although nothing shows that the broker lost them."""
+    why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
+    if any(message.is_held_by_broker for message in waiting):
+        # The broker still has a message and can deliver it again. Perhaps the consumer refused it.
+        return untested(f"{why} {_held_message_advice(recording)}", **counts)
+
+    # A queue that still delivers other messages is slow, but not stuck. So the wait counts from its last delivery.
+    last_delivery_ns = max(message.processed_ns or 0 for message in messages)
+    since_ns = max(waiting[0].acknowledgement.time, last_delivery_ns)
+    consumers = {message.consumer for message in waiting}
+    return overdue(why, since_ns=since_ns, waits_for=consumers, **counts)
+
+
+def _held_message_advice(recording: Recording) -> str:
+    """Say how to change the experiment, so that the broker can deliver the messages that it still holds."""
+    if dead_letters(recording):
+        return REDELIVER_ADVICE  # More time does not help a dead letter.
+    # We cannot know how long the delivery will take. This grace period was too short, so suggest twice as much.
+    # If it was even shorter than the time that the system may need to recover from a fault, double that time instead.
+    return time_advice({"grace": 2 * max(recording.info.grace, recording.info.recovery)})
+
+
+def _find_excess_delivery(recording: Recording) -> Redelivered | None:
+    """Find a message that was delivered more often than `max_deliveries` allows."""
+    limit = recording.info.int_option("max_deliveries")
+    if limit is None:
+        return None
+    # `nth` counts the earlier attempts. With a limit of 3, a delivery after 3 attempts is one too many.
+    return next((event for event in events_of(recording, Redelivered) if event.nth >= limit), None)
+
+
+def _find_ignored_dead_letter(recording: Recording) -> MessageEvent | None:
+    """Find a dead letter that stayed untouched after an operator's `redeliver` command to its node."""
+    command_ns = _binding_redeliver_commands(recording)
+    for event in final_message_states(recording):
+        if isinstance(event, DeadLettered) and event.time < command_ns.get(event.node, 0):
+            return event
+    return None
+
+
+def _binding_redeliver_commands(recording: Recording) -> dict[str, int]:
+    """Return when each node got its last `redeliver` command.
+
+    A node that restarted afterwards is left out, because it may have crashed before it could obey.
+    """
+    command_ns: dict[str, int] = {}
+    for fault in recording.faults:
+        if fault.phase == "applied" and fault.details.get("command") == "redeliver":
+            command_ns |= dict.fromkeys(fault.targets, fault.time)
+    for start in events_of(recording, Started):
+        if start.node in command_ns and start.time >= command_ns[start.node]:
+            del command_ns[start.node]
+    return command_ns
+
+
+def _report_stuck_message(
+    recording: Recording, event: MessageEvent, why: str, evidence_text: str, counts: dict[str, int]
+) -> CheckResult:
+    """Report a message that has not moved since this event."""
+    evidence = event_evidence(event, evidence_text)
+    finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
+    return untested_if_disk_lost(recording, finding)
+
+
+def _loss_evidence(message: AcknowledgedMessage) -> Evidence:
+    text = f"received the acknowledgement of {message.name}, which {message.consumer} never received,"
+    return event_evidence(message.acknowledgement, text)
+
+
+def _broker_text(recording: Recording) -> str:
+    """Name the broker and its durability setting."""
+    for start in events_of(recording, ServerStarted):
+        if start.server == MESSAGE_BROKER:
+            return f"{start.kind} ({start.promise})"
+    return "the broker"

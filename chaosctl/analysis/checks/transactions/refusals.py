@@ -1,0 +1,216 @@
+"""The check `refusals-justified`, which catches a system that stays consistent by refusing valid requests.
+
+While a request is in progress, concurrent transactions may or may not count towards a balance. That gives a lower and
+an upper bound. A refusal is wrong if no balance between these bounds explains it.
+
+For example, an account holds 100 while a debit of 30 and a credit of 5 are prepared. Its bounds are 70 and 105. So a
+node may refuse to withdraw 80, but not to withdraw 60.
+"""
+
+import math
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
+from itertools import accumulate
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.evidence import client_name, event_evidence, legs_text, operation_evidence
+from chaosctl.analysis.history.balances import legs_of, opening_balances, transfer_calls, uses_database_server
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.history.event_types.transactions import (
+    Aborted,
+    Committed,
+    Damaged,
+    Decided,
+    Prepared,
+    TransactionEvent,
+)
+from chaosctl.analysis.history.events import events_of, incarnation_of
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.analysis.history.transactions import Branch, branches_of
+from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+
+
+class RefusalsJustified:
+    """A transfer or order is refused only if the accounts do not allow it.
+
+    A refusal needs an account with too little money or goods, or one that would exceed the option `limit`. Requests
+    that were aborted for other causes, such as a locked account, do not count.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("f:transfer|buy",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
+        damage = events_of(recording, Damaged)
+        if refusals and (damage or nodes_with_disk_loss(recording)):
+            # A node that lost a deposit is right to refuse a withdrawal. Other checks judge the loss itself, so this
+            # one passes instead of leaving the result unknown.
+            return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
+
+        requests = _UnsuccessfulRequests(transfer_calls(recording))
+        for refusal in refusals:
+            candidates = requests.candidates(refusal)
+            if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
+                return _report_needless_refusal(refusal, candidates[-1])
+        return passed("Every refusal had a reason.", refused=len(refusals))
+
+
+def _report_needless_refusal(refusal: Decided, call: Call) -> CheckResult:
+    request = call.invoked
+    transfer_text = legs_text(legs_of(call))
+    return violated(
+        f"{refusal.node} refused to move {transfer_text}, but the accounts allowed it.",
+        operation_evidence(request, f"{client_name(request)} asked {request.node} to move {transfer_text}"),
+        event_evidence(refusal, "refused this"),
+    )
+
+
+# Which request was refused, and whether the accounts explain it.
+
+
+class _UnsuccessfulRequests:
+    """The requests that failed or have no known outcome, searchable by time."""
+
+    def __init__(self, calls: list[Call]) -> None:
+        self._indeterminate = [call for call in calls if call.outcome == "info"]
+        self._failed = sorted((call for call in calls if call.outcome == "fail"), key=_answered_ns)
+        self._max_latency_ns = max((call.last.time - call.invoked.time for call in self._failed), default=0)
+
+    def candidates(self, refusal: Decided) -> list[Call]:
+        """Return the requests that a refusal may belong to, in the order in which they were sent.
+
+        Requests have no transaction ID (`gid`), so we take all that were in progress. But a `gid` usually starts with
+        the name of its client, as in "c1-7". If some of the requests are from that client, only they are candidates.
+        """
+        # A failed request that was in progress got its answer at most `_max_latency_ns` after the refusal.
+        start = bisect_left(self._failed, refusal.time, key=_answered_ns)
+        end = bisect_right(self._failed, refusal.time + self._max_latency_ns, key=_answered_ns)
+        not_ended = self._indeterminate + self._failed[start:end]
+
+        in_progress = [call for call in not_ended if call.invoked.time <= refusal.time]
+        in_progress.sort(key=lambda call: call.invoked.index)
+        same_client = [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")]
+        return same_client or in_progress
+
+
+def _answered_ns(call: Call) -> int:
+    return call.last.time
+
+
+def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
+    """Return whether the request could have overdrawn an account, or raised one above the limit."""
+    arguments = call.invoked.value
+    limit = recording.info.int_option("limit") or math.inf
+    amount_by_account = dict(legs_of(call))
+    if "guarantor" in arguments:  # This account does not change, but it must cover the amount too.
+        amount_by_account[arguments["guarantor"]] = -arguments["amount"]
+    for account, amount in amount_by_account.items():
+        lowest, highest = _balance_bounds(recording, account, call.invoked.time, refused_ns)
+        may_overdraw = lowest + amount < 0
+        may_exceed_limit = amount > 0 and highest + amount > limit
+        if may_overdraw or may_exceed_limit:
+            return True
+    return False
+
+
+def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: int) -> tuple[int, int]:
+    """Return the lowest and the highest balance that an account may have had in an interval."""
+    opening = opening_balances(recording).get(account, 0)
+    history = _account_histories(recording).get(account)
+    if history is None:
+        return opening, opening
+    certain = opening + history.committed.before(start_ns)
+    lowest = certain + history.debits.during(start_ns, end_ns)  # Debits are negative.
+    highest = certain + history.credits.during(start_ns, end_ns)
+    return lowest, highest
+
+
+# The balance of an account over time.
+
+
+class _Change(NamedTuple):
+    """What one node's part of a transaction adds to an account. A step that did not happen is at END_OF_TIME."""
+
+    amount: int
+    prepared_ns: int
+    committed_ns: int
+    aborted_ns: int
+
+    @property
+    def ended_ns(self) -> int:
+        return min(self.committed_ns, self.aborted_ns)
+
+
+class _RunningTotal:
+    """Prefix sums of amounts, each given as (time in nanoseconds, amount)."""
+
+    def __init__(self, amounts: Iterable[tuple[int, int]]) -> None:
+        ordered = sorted(amounts)
+        self._times_ns = [time_ns for time_ns, _ in ordered]
+        self._totals = list(accumulate((amount for _, amount in ordered), initial=0))
+
+    def before(self, time_ns: int) -> int:
+        """Return the sum of the amounts before this time."""
+        return self._totals[bisect_left(self._times_ns, time_ns)]
+
+
+class _PendingTotal:
+    """Sums up the changes that are prepared, but neither committed nor aborted."""
+
+    def __init__(self, changes: list[_Change]) -> None:
+        # A change without a prepare begins when it ends, so that every change is added before it is subtracted.
+        self._begun = _RunningTotal((min(change.prepared_ns, change.ended_ns), change.amount) for change in changes)
+        self._ended = _RunningTotal((change.ended_ns, change.amount) for change in changes)
+
+    def during(self, start_ns: int, end_ns: int) -> int:
+        """Return the sum of those that were pending at some moment of a closed interval."""
+        # Take all that had begun by the end of the interval, without those that had ended before its start.
+        return self._begun.before(end_ns + 1) - self._ended.before(start_ns)
+
+
+class _AccountHistory:
+    """The changes of one account, summed up once so that each refusal needs only binary searches."""
+
+    def __init__(self, changes: list[_Change]) -> None:
+        self.committed = _RunningTotal((change.committed_ns, change.amount) for change in changes)
+        self.debits = _PendingTotal([change for change in changes if change.amount < 0])
+        self.credits = _PendingTotal([change for change in changes if change.amount > 0])
+
+
+@cached_per_recording
+def _account_histories(recording: Recording) -> dict[str, _AccountHistory]:
+    return {account: _AccountHistory(changes) for account, changes in _changes_by_account(recording).items()}
+
+
+def _changes_by_account(recording: Recording) -> dict[str, list[_Change]]:
+    changes: dict[str, list[_Change]] = {}
+    for branch in branches_of(recording):
+        prepared_ns = _earliest_prepare_ns(recording, branch)
+        for account, amount in (branch.effects or {}).items():
+            change = _Change(
+                amount,
+                prepared_ns,
+                committed_ns=_first_event_ns(branch, Committed),
+                aborted_ns=_first_event_ns(branch, Aborted),
+            )
+            changes.setdefault(account, []).append(change)
+    return changes
+
+
+def _earliest_prepare_ns(recording: Recording, branch: Branch) -> int:
+    """Return the earliest time at which a branch may have been prepared.
+
+    Usually that is the time of its event. But a node that crashes may send the event only after its restart, and a
+    database server prepares before its node reports it. Then we assume time 0, which can only widen the bounds.
+    """
+    # `event.incarnation` counts the node's restarts when it sent the event, and `incarnation_of` when it emitted it.
+    was_sent_late = any(event.incarnation != incarnation_of(event) for event in branch.events_of_type(Prepared))
+    if was_sent_late or uses_database_server(recording):
+        return 0
+    return _first_event_ns(branch, Prepared)
+
+
+def _first_event_ns(branch: Branch, step: type[TransactionEvent]) -> int:
+    return min((event.time for event in branch.events_of_type(step)), default=END_OF_TIME)

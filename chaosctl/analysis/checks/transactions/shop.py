@@ -1,0 +1,268 @@
+"""Checks for a shop whose storefronts, stocks and payments are only eventually consistent (BASE).
+
+At the end of the run, each part answers a *final read*. These reads must agree with each other, and with the answers
+that customers received:
+
+- `books`, from each storefront: [order number, item, status] for every order.
+- `sales`, from each stock: [order number, item] for every unit sold.
+- `charges`: the numbers of the orders that were paid.
+
+A *storefront* takes orders, and a *stock* holds units of items. Each order must end as *filled* or *refused*:
+
+    status     sold    charged
+    filled     yes     yes        settled
+    filled     yes     no         overdue: the charge may still come
+    refused    no      yes        violation
+
+An *overdue* finding fails a check only if the shop had enough time to resolve it.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import product
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.check import overdue_in_final_read
+from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.event_types.business import Settled
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME, Operation
+from chaosctl.analysis.history.stock_levels import StockLevel, stock_levels
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
+
+FINAL_READS = ("books", "sales", "charges")
+
+
+class OrdersKept:
+    """Every acknowledged order is in the final list of every storefront."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("f:books", "ok:order", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        books = successful_calls(recording, "books", final=True)
+        orders = successful_calls(recording, "order")
+        if not books:
+            return too_few_final_reads(recording, "No storefront returned its final list of orders.")
+
+        # Storefronts pass orders on to each other. An order that none of them has is lost for good, unless a part
+        # that did not answer still has it. An order that only some of them lack may still arrive.
+        if lost := _unlisted_orders(orders, books):
+            finding = _report_lost_orders(lost, len(orders), books[0])
+            if _failed_final_reads(recording):
+                return overdue_in_final_read(recording, books[0], lost[0].last.time, finding)
+            return finding
+        for book in books:
+            if missing := _unlisted_orders(orders, [book]):
+                finding = _report_lost_orders(missing, len(orders), book)
+                return overdue_in_final_read(recording, book, missing[0].last.time, finding)
+        return passed("Every storefront lists all acknowledged orders.", orders=len(orders))
+
+
+class OrdersSettled:
+    """At the end, all parts agree: each order is filled, sold and charged, or refused because the item was sold out."""
+
+    needs: ClassVar[tuple[str, ...]] = ("f:books", "f:sales", "f:charges", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if failed := _failed_final_reads(recording):
+            reads = ", ".join(f"{read.invoked.f} of {read.invoked.node}" for read in failed)
+            return too_few_final_reads(recording, f"Some final reads did not succeed: {reads}.")
+        state = _FinalState(recording)
+        finding = most_severe([*_find_needless_refusals(recording), *state.disagreements()])
+        return finding or passed(
+            "All parts agree on every order.", orders=len(state.listed_orders), sold=len(_final_sales(recording))
+        )
+
+
+class SoldOnce:
+    """No order is sold or charged twice."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("f:sales",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        sales = _final_sales(recording)
+        charges = _final_charges(recording)
+        if violation := _find_repeated_order(sales, "sold") or _find_repeated_order(charges, "charged"):
+            return violation
+        if not sales:
+            return too_few_operations(recording, "No item was sold.")
+        return passed("No order was sold or charged twice.", sold=len(sales))
+
+
+class NeverOversold:
+    """No item is sold more often than it was in stock."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("f:sales",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        units = recording.info.int_option("units")
+        sales = _final_sales(recording)
+        if units is None:
+            return not_applicable(recording, "The number of units in stock is not declared.")
+        if not sales:
+            return too_few_operations(recording, "No item was sold.")
+
+        for item, count in Counter(sale.item for sale in sales).items():
+            if count > units:
+                why = f"{count} units of item {item} were sold, but only {units} existed."
+                return violated(why, *_sales_evidence(sales, item), oversold=count - units)
+        return passed("No more units were sold than existed.", sold=len(sales))
+
+
+# Sales and charges.
+
+
+class _OrderRecord(NamedTuple):
+    """A sale or a charge, with the final read that lists it. Charges name no item."""
+
+    read: Operation
+    order: int
+    item: int | None = None
+
+
+def _final_sales(recording: Recording) -> list[_OrderRecord]:
+    reads = successful_calls(recording, "sales", final=True)
+    return [_OrderRecord(read.last, order, item) for read in reads for order, item in read.result]
+
+
+def _final_charges(recording: Recording) -> list[_OrderRecord]:
+    return [
+        _OrderRecord(read.last, order)
+        for read in successful_calls(recording, "charges", final=True)
+        for order in read.result
+    ]
+
+
+def _find_repeated_order(records: list[_OrderRecord], verb: str) -> CheckResult | None:
+    """Report the order with the most sales or charges, if it has more than one."""
+    if not records:
+        return None
+    number, times = Counter(record.order for record in records).most_common(1)[0]
+    if times == 1:
+        return None
+    reads = [record.read for record in records if record.order == number]
+    evidence = [operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads]
+    return violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
+
+
+def _sales_evidence(sales: list[_OrderRecord], item: int | None) -> Iterator[Evidence]:
+    reads = {sale.read.node: sale.read for sale in sales}
+    for node, count in Counter(sale.read.node for sale in sales if sale.item == item).items():
+        yield operation_evidence(reads[node], f"{node} sold {count} of item {item}")
+
+
+# The storefronts' lists of orders.
+
+
+def _statuses_in(book: Call) -> dict[int, str]:
+    """Return the status of each order in a storefront's final list."""
+    return {number: status for number, _item, status in book.result}
+
+
+def _unlisted_orders(orders: list[Call], books: list[Call]) -> list[Call]:
+    """Return the orders that are in none of these books."""
+    listed = {(number, item) for book in books for number, item, _status in book.result}
+    return [order for order in orders if (order.result["number"], order.result["item"]) not in listed]
+
+
+def _report_lost_orders(lost: list[Call], acknowledged_count: int, book: Call) -> CheckResult:
+    answer = lost[0].last
+    number = lost[0].result["number"]
+    return violated(
+        f"{len(lost)} of {acknowledged_count} acknowledged orders are lost, first order {number}.",
+        operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
+        operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
+        lost=len(lost),
+    )
+
+
+def _failed_final_reads(recording: Recording) -> list[Call]:
+    failed = []
+    for f in FINAL_READS:
+        failed += [call for call in calls_of(recording, f) if call.invoked.final and call.outcome != "ok"]
+    return failed
+
+
+# Whether all parts agree.
+
+
+class _FinalState:
+    """The final reads of all parts, indexed by order number."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.books = successful_calls(recording, "books", final=True)
+        self.listed_orders = {number for book in self.books for number in _statuses_in(book)}
+        self.sale_reads = {sale.order: sale.read for sale in _final_sales(recording)}
+        """For each sold order, the final read that lists the sale."""
+        self.charge_reads = {charge.order: charge.read for charge in _final_charges(recording)}
+        """For each paid order, the final read that lists the charge."""
+        self.placed_ns = {call.invoked.value["number"]: call.invoked.time for call in calls_of(recording, "order")}
+
+    def disagreements(self) -> Iterator[CheckResult]:
+        """Compare each storefront's book with the sales, the charges and the other books."""
+        for book in self.books:
+            for number, status in _statuses_in(book).items():
+                yield from self._find_wrong_status(book, number, status)
+            yield from self._find_missing_orders(book)
+        for number, read in sorted((self.charge_reads | self.sale_reads).items()):
+            if number not in self.listed_orders:
+                evidence = operation_evidence(read, f"order {number} was sold or charged")
+                yield violated(f"Order {number} was sold or charged, but no storefront lists it.", evidence)
+
+    def _find_wrong_status(self, book: Call, number: int, status: str) -> Iterator[CheckResult]:
+        """Compare the status of an order with the final sales and charges."""
+        listing = operation_evidence(book.last, f"{book.last.node} listed order {number} as {status}")
+        if status not in ("filled", "refused"):
+            yield self._overdue(book, number, f"At the end, order {number} is still {status}.", listing)
+        for verb, reads in (("sold", self.sale_reads), ("charged", self.charge_reads)):
+            if status == "filled" and number not in reads:
+                yield self._overdue(book, number, f"Order {number} is filled, but was not {verb}.", listing)
+            if status == "refused" and number in reads:
+                record = operation_evidence(reads[number], f"{reads[number].node} has {verb} it")
+                yield violated(f"Order {number} is refused, but was {verb}.", listing, record)
+
+    def _find_missing_orders(self, book: Call) -> Iterator[CheckResult]:
+        """Find orders that another storefront lists, but this one does not."""
+        for other in self.books:
+            if missing := _statuses_in(other).keys() - _statuses_in(book).keys():
+                number = min(missing)
+                why = f"{other.last.node} lists order {number}, but {book.last.node} does not."
+                listing = operation_evidence(other.last, f"{other.last.node} listed order {number}")
+                yield self._overdue(book, number, why, listing)
+
+    def _overdue(self, book: Call, number: int, why: str, evidence: Evidence) -> CheckResult:
+        """Report a disagreement that more time could still resolve."""
+        return overdue_in_final_read(self.recording, book, self.placed_ns.get(number, 0), violated(why, evidence))
+
+
+def _find_needless_refusals(recording: Recording) -> Iterator[CheckResult]:
+    """Find orders that were refused while a stock still had the item."""
+    item_by_order = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
+    refusals = [event for event in events_of(recording, Settled) if event.status == "refused"]
+    all_levels = stock_levels(recording)
+    sold_out_ns = {stock_and_item: _sold_out_ns(levels) for stock_and_item, levels in all_levels.items()}
+    for refusal, (stock, item) in product(refusals, all_levels):
+        if item != item_by_order.get(refusal.order) or sold_out_ns[stock, item] <= refusal.time:
+            continue
+        earlier_reports = [level.event for level in all_levels[stock, item] if level.event.time <= refusal.time]
+        if not earlier_reports:
+            continue
+        last_report = earlier_reports[-1]
+        units = count_text(last_report.left, "unit")
+        yield violated(
+            f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
+            event_evidence(last_report, f"had {units}"),
+            event_evidence(refusal, f"refused order {refusal.order}"),
+        )
+
+
+def _sold_out_ns(levels: list[StockLevel]) -> int:
+    """Return when a stock first had no unit of an item, or END_OF_TIME if it never sold out."""
+    return min((level.event.time for level in levels if level.event.left <= 0), default=END_OF_TIME)

@@ -1,0 +1,110 @@
+"""The check `monotone-states`: transactions and messages follow the state table of their pattern.
+
+A state is an event's name, followed by its decision if it has one: "prepared", "decided abort". A *compensation* is a
+transaction that undoes an earlier one, and its states end with "back": "committed back".
+
+A *pattern*, the built-in algorithm under test, declares the table. For each state, it lists every state that may come
+at any later time, not only the next one. So if a crash loses the event in between, the others still fit the table.
+
+For example, take the table {"prepared": ["committed", "aborted"], "committed": [], "aborted": []}. A node violates it
+if it reports one transaction as prepared, aborted and then committed.
+
+Compare the state tables in X/Open, "Distributed Transaction Processing: The XA Specification" (1991), chapter 6.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import ClassVar
+
+from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE
+from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.analysis.history.events import group_by_node, node_events
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import transfer_id_of
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+
+
+class MonotoneStates:
+    """A transaction only moves forward: no confirm after a cancel, and one end.
+
+    The pattern declares the order (`states`). An earlier state may return if a disk lost the later one.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if not recording.info.states:
+            return not_applicable(recording, "The pattern does not declare an order of states.")
+        histories = _reports_by_subject(recording)
+        if not histories:
+            return too_few_operations(recording, "No node reported the state of a transaction or message.")
+
+        inconclusive = None  # A finding that a lost disk can explain. It is the result only if no violation follows.
+        for (node, subject), reports in histories.items():
+            if transition := _find_forbidden_transition(reports, recording.info.states):
+                first, second = (report.text for report in transition)
+                change = f"{first} twice" if first == second else f"{first}, and later as {second}"
+                why = f"{node} reported {subject} as {change}."
+                if node not in nodes_with_disk_loss(recording):
+                    evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
+                    return violated(why, *evidence)
+                inconclusive = untested(f"{why} But its disk may have lost the first. {KEEP_DISK_ADVICE}")
+        return inconclusive or passed("No reported state went back.", histories=len(histories))
+
+
+class _StateReport(RecordedEvent):
+    """Any event that a state table names. It is about its `message` if it has one, or else about its `gid`."""
+
+    gid: str = ""
+    """The ID of a transaction, such as "c1-7", or "c1-7/back" for its compensation."""
+    message: str = ""
+    decision: str = ""
+
+    @property
+    def subject(self) -> str:
+        """The transfer that the event is about."""
+        return transfer_id_of(self.message or self.gid)
+
+    @property
+    def state(self) -> str:
+        """The state as the table names it. The event `committed` about "c1-7/back" gives "committed back"."""
+        _transfer, _, suffix = (self.message or self.gid).partition("/")
+        return " ".join(word for word in (self.name, self.decision, suffix) if word)
+
+    @property
+    def text(self) -> str:
+        """The state as reports show it."""
+        return self.state.replace("committed back", "compensated").replace("_", " ")
+
+
+def _reports_by_subject(recording: Recording) -> dict[tuple[str, str], list[_StateReport]]:
+    """Return the reports by (node, subject), in order. States outside the table, such as repairs, are skipped."""
+    table = recording.info.states
+    event_names = [state.split()[0] for state in table]
+    rows = node_events(recording, *event_names)
+    histories: dict[tuple[str, str], list[_StateReport]] = {}
+    for node, reports in group_by_node(map(_StateReport.from_row, rows)).items():
+        for report in reports:
+            if report.subject and report.state in table:
+                histories.setdefault((node, report.subject), []).append(report)
+    return histories
+
+
+def _find_forbidden_transition(
+    reports: list[_StateReport], table: Mapping[str, Sequence[str]]
+) -> tuple[_StateReport, _StateReport] | None:
+    """Return the first two reports of one role whose order the table does not allow.
+
+    A node may have several roles, such as coordinator and participant. Each goes through its own states, so we compare
+    a report only with the first report of each earlier state of the same role.
+    """
+    first_reports: defaultdict[str, dict[str, _StateReport]] = defaultdict(dict)
+    for later in reports:
+        for state, earlier in first_reports[later.role].items():
+            if later.state not in table[state]:
+                return earlier, later
+        first_reports[later.role].setdefault(later.state, later)
+    return None

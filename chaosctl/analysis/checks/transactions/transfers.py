@@ -1,0 +1,153 @@
+"""Checks for transfers whose parts commit one after the other, as in sagas and outboxes.
+
+Money is in transit between the first commit and the last (D. Pritchett, "BASE: An ACID Alternative", 2008). By the end
+of the run, each transfer must be complete, compensated or repaired. One that is not is *overdue*: it fails the check
+if the system had enough time to finish it.
+
+A transfer is named by its `gid`, such as "c1-7". Its compensation is the transaction "c1-7/back". Its *legs* are the
+changes that the client asked for, by account. The history has no `gid`, so requests are matched by their legs.
+
+For example, a transfer of 5 from a0 to a1 may end with these commits:
+
+    a0 -5, a1 +5    complete
+    a0 -5, a0 +5    undone by its compensation
+    a0 -5           overdue: the money is still in transit
+"""
+
+from collections import Counter, defaultdict
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.checks.check import untested_if_disk_lost
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, legs_text, operation_evidence
+from chaosctl.analysis.history.balances import Commit, Legs, calls_by_legs
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.event_types.transactions import AcceptedTransfer, Committed, Effects
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.transactions import branches_of, last_activity_ns, settled_by_ns, transfer_id_of
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, overdue, passed, violated
+
+
+class EventualAtomicity:
+    """At the end, each transfer is complete, or its money is back."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        transfers = _transfers_of(recording)
+        cutoff_ns = settled_by_ns(recording)  # A transfer that began later may still be in progress.
+        requested = {event.gid: event.legs for event in events_of(recording, AcceptedTransfer)}
+        due = [transfer for transfer in transfers if transfer.commits[0].event.time <= cutoff_ns]
+        unfinished = [transfer for transfer in due if not transfer.is_finished(requested.get(transfer.gid))]
+        counts = {"transfers": len(transfers), "half": len(unfinished)}
+        if not unfinished:
+            return passed("Every transfer is complete or undone.", **counts)
+
+        # A transfer on which nodes still work is slow, but not stuck. So report the one that has been idle the longest.
+        idle_since_ns = last_activity_ns(recording)
+        oldest = min(unfinished, key=lambda transfer: idle_since_ns[transfer.gid])
+        finding = overdue(
+            f"{oldest.gid} is neither complete nor undone: in total it changed {_effects_text(oldest.net_effects())}.",
+            *(event_evidence(commit.event, f"committed {_effects_text(commit.effects)}") for commit in oldest.commits),
+            since_ns=idle_since_ns[oldest.gid],
+            waits_for=recording.info.nodes,
+            **counts,
+        )
+        return untested_if_disk_lost(recording, finding)
+
+
+class AcksSettled:
+    """At the end, an acknowledged transfer is complete or undone, and a refused one has no effect."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:accepted_transfer", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        # A node reports each transfer that it accepts. `EventualAtomicity` checks that those finish. Here it remains to
+        # check that nodes accepted every acknowledged request, and no refused one.
+        calls = calls_by_legs(recording)
+        by_gid = {event.gid: event for event in events_of(recording, AcceptedTransfer)}
+        accepted: defaultdict[Legs, list[AcceptedTransfer]] = defaultdict(list)
+        for event in by_gid.values():
+            accepted[tuple(sorted(event.legs.items()))].append(event)
+
+        all_legs = sorted(calls.keys() | accepted.keys())
+        if finding := most_severe(_compare_counts(recording, legs, calls[legs], accepted[legs]) for legs in all_legs):
+            return finding
+        acknowledged = sum(call.outcome == "ok" for group in calls.values() for call in group)
+        if not acknowledged:
+            return too_few_operations(recording, "No transfer was acknowledged.")
+        why = "Every acknowledged transfer is complete or undone, and no refused one took effect."
+        return passed(why, ok=acknowledged, accepted=len(by_gid))
+
+
+class _Transfer(NamedTuple):
+    """The commits of a transfer, of its compensation and of its repairs, in order of time."""
+
+    gid: str
+    commits: list[Commit]
+
+    def net_effects(self) -> Effects:
+        """Return what all commits together changed. Empty if the transfer was undone."""
+        total: Counter[str] = Counter()
+        for commit in self.commits:
+            total.update(commit.effects)
+        return {account: change for account, change in total.items() if change}
+
+    def is_finished(self, requested: Effects | None) -> bool:
+        """Return whether the money has arrived or is back. If the request is unknown, any balanced effects count."""
+        net = self.net_effects()
+        if not net:
+            return True
+        if any(commit.event.gid.startswith(f"{self.gid}/back") for commit in self.commits):
+            return False  # A compensation must restore each account, not only the total.
+        if requested is None:
+            return sum(net.values()) == 0
+        return net == requested
+
+
+def _transfers_of(recording: Recording) -> list[_Transfer]:
+    commits: defaultdict[str, list[Commit]] = defaultdict(list)
+    for branch in branches_of(recording):
+        for event in branch.events_of_type(Committed):
+            commits[transfer_id_of(event.gid)].append(Commit(event, branch.effects or {}))
+
+    transfers = []
+    for gid, transfer_commits in commits.items():
+        transfer_commits.sort(key=lambda commit: commit.event.time)
+        transfers.append(_Transfer(gid, transfer_commits))
+    return transfers
+
+
+def _compare_counts(
+    recording: Recording, legs: Legs, calls: list[Call], accepted: list[AcceptedTransfer]
+) -> CheckResult | None:
+    """Compare the requests that have these legs with the transfers that nodes accepted for them.
+
+    Equal requests cannot be told apart, so we compare only their numbers. Suppose that of five requests, two were
+    acknowledged, one was refused and two timed out. Then nodes must have accepted between two and four transfers.
+    """
+    transfer_text = legs_text(legs)
+    acknowledged = [call.last for call in calls if call.outcome == "ok"]
+    if len(acknowledged) > len(accepted):
+        why = (
+            f"{len(acknowledged)} transfers of {transfer_text} were acknowledged, "
+            f"but only {len(accepted)} were accepted."
+        )
+        evidence = [
+            operation_evidence(row, f"{row.client} received an acknowledgement for {transfer_text}")
+            for row in acknowledged[:MAX_EXAMPLES]
+        ]
+        # This is not a violation yet: a crashed node reports what it had accepted only after its restart.
+        return untested_if_disk_lost(recording, overdue(why, *evidence, since_ns=0, waits_for=recording.info.nodes))
+
+    refused = sum(call.outcome == "fail" for call in calls)
+    if len(accepted) > len(calls) - refused:
+        why = f"{len(accepted)} transfers of {transfer_text} were accepted, but {refused} of {len(calls)} were refused."
+        return violated(why, *(event_evidence(event, f"accepted {event.gid}") for event in accepted[:MAX_EXAMPLES]))
+    return None
+
+
+def _effects_text(effects: Effects) -> str:
+    return changes_text(sorted(effects.items())) or "nothing"

@@ -1,0 +1,214 @@
+"""The accounts of a bank or a shop: opening balances, the changes that clients requested and nodes committed, audits.
+
+An *audit* is a client's read of all balances on one node. A *final* audit comes at the end of the run, after the
+workload has stopped. Goods are kept in accounts too: a sale moves one unit from `stock/ITEM` to `sold/ITEM`.
+
+The checks of transactions compare requests, commits and audits. Their main tool is the `Replay`: a node's opening
+balances plus its commits must equal its final audit. If a0 opens with 100 and its node commits -30 and +5, the final
+audit must show 75.
+
+A `gid` is the global ID of a transaction, and a *branch* is one node's part of it (see `transactions.py`).
+"""
+
+from collections import Counter, defaultdict
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.history.event_types.transactions import Committed, Effects, TransactionEvent
+from chaosctl.analysis.history.events import events_of, group_by_node
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.transactions import branches_of, transactions_of
+
+Legs = tuple[tuple[str, int], ...]
+"""The (account, change) pairs of a transfer or an order, sorted by account."""
+
+
+class Commit(NamedTuple):
+    """A change of one node's balances."""
+
+    event: TransactionEvent
+    effects: Effects
+    """The amount that it added to each account."""
+    is_known: bool = True
+    """False if the node never reported the effects. Then `effects` is empty."""
+
+
+class Audit(msgspec.Struct, frozen=True):
+    """A successful audit."""
+
+    node: str
+    call: Call
+    balances: dict[str, int]
+
+
+class Replay(msgspec.Struct, frozen=True):
+    """A final audit, compared with a replay of its node's commits."""
+
+    audit: Audit
+    commits: list[Commit]
+    included: list[Commit] | None
+    """The commits that explain the audit: all that preceded it, and as few of the later ones as possible.
+
+    It is None if no such prefix of `commits` gives the audited balances.
+    """
+    expected: dict[str, int]
+    """The balances after the commits that preceded the audit."""
+    is_certain: bool
+    """Whether all commits preceded the audit, so that it must equal `expected`."""
+
+
+# The balances that clients read.
+
+
+@cached_per_recording
+def opening_balances(recording: Recording) -> dict[str, int]:
+    """Return the balances at the start, from the options or else from early reads; empty if they are unknown."""
+    info = recording.info
+    account_count = info.int_option("accounts")
+    balance = info.int_option("balance")
+    if account_count is None or balance is None:
+        return with_text_keys(info.initial_by_key) or _balances_read_before_transfers(recording)
+
+    # The workloads name their accounts in this way. A bank has only the first kind, and a shop has the others too.
+    opening = {f"a{number}": balance for number in range(account_count)}
+    for number in range(info.int_option("items") or 0):
+        opening[f"stock/i{number}"] = info.int_option("units") or 0
+        opening[f"sold/i{number}"] = 0
+        opening[f"revenue/i{number}"] = 0
+    for number in range(info.int_option("customers") or 0):
+        opening[f"wallet/c{number}"] = balance
+    return opening
+
+
+def final_audits(recording: Recording) -> list[Audit]:
+    """Return each node's last successful final audit."""
+    audits: dict[str, Audit] = {}
+    for call in calls_of(recording, "audit"):
+        if call.invoked.final and call.result is not None:
+            audits[call.last.node] = Audit(call.last.node, call, dict(call.result))
+    return list(audits.values())
+
+
+def balance_reads(recording: Recording) -> list[Call]:
+    """Return the reads that gave a map of whole-number balances, as in Jepsen's bank test."""
+    reads = [call for call in calls_of(recording, "read") if isinstance(call.result, dict) and call.result]
+    return [call for call in reads if all(type(balance) is int for balance in call.result.values())]
+
+
+# The commits of the nodes.
+
+
+@cached_per_recording
+def commits_by_node(recording: Recording) -> dict[str, list[Commit]]:
+    """Return each node's commits in order. If a node committed a transaction twice, only the first one counts."""
+    transactions = transactions_of(recording)
+    commits = {}
+    for node, events in group_by_node(events_of(recording, Committed)).items():
+        commits_by_gid: dict[str, Commit] = {}
+        for event in events:
+            effects = transactions[event.gid].branches[node].effects
+            commits_by_gid.setdefault(event.gid, Commit(event, effects or {}, is_known=effects is not None))
+        commits[node] = list(commits_by_gid.values())
+    return commits
+
+
+def can_replay(recording: Recording, node: str) -> bool:
+    """Return whether a node's balances follow from its commits: all effects are known, and its disk lost nothing."""
+    commits = commits_by_node(recording).get(node, [])
+    return node not in nodes_with_disk_loss(recording) and all(commit.is_known for commit in commits)
+
+
+@cached_per_recording
+def replays_of(recording: Recording) -> list[Replay]:
+    """Replay the commits before each final audit, for the nodes that allow it."""
+    if not opening_balances(recording) or not commits_by_node(recording):
+        return []
+    return [_replay(recording, audit) for audit in final_audits(recording) if can_replay(recording, audit.node)]
+
+
+def uses_database_server(recording: Recording) -> bool:
+    """Return whether the accounts are in a database server. There, a commit is visible before its node reports it."""
+    return bool(recording.info.options.get("backend", "embedded") != "embedded")
+
+
+def unreported_commits(recording: Recording, node: str) -> list[Commit]:
+    """Return the commits that a node's database server may have made without an event from the node.
+
+    These are the node's branches in doubt: it reported that it had prepared them, but never reported an outcome.
+    """
+    if not uses_database_server(recording):
+        return []
+    in_doubt = (branch for branch in branches_of(recording) if branch.node == node and branch.is_in_doubt)
+    return [Commit(branch.last_event, branch.effects or {}) for branch in in_doubt]
+
+
+# The changes that clients requested.
+
+
+def transfer_calls(recording: Recording) -> list[Call]:
+    """Return the clients' transfers and orders."""
+    return calls_of(recording, "transfer") + calls_of(recording, "buy")
+
+
+def calls_by_legs(recording: Recording) -> defaultdict[Legs, list[Call]]:
+    """Group transfers and orders by their legs. The history has no `gid`, so equal requests cannot be told apart."""
+    calls: defaultdict[Legs, list[Call]] = defaultdict(list)
+    for call in transfer_calls(recording):
+        calls[legs_of(call)].append(call)
+    return calls
+
+
+def legs_of(call: Call) -> Legs:
+    """Return the changes that a transfer or an order asks for."""
+    value = call.invoked.value
+    if call.invoked.f == "transfer":
+        changes = {value["from"]: -value["amount"], value["to"]: value["amount"]}
+    else:
+        customer = value["customer"]
+        item = value["item"]
+        price = value["price"]
+        changes = {f"wallet/{customer}": -price, f"revenue/{item}": price, f"stock/{item}": -1, f"sold/{item}": 1}
+    return tuple(sorted(changes.items()))
+
+
+def unit_of(account: str) -> Literal["goods", "money"]:
+    """Return what an account counts. Each unit is conserved on its own."""
+    return "goods" if account.startswith(("stock/", "sold/")) else "money"
+
+
+def with_text_keys(balances: dict[Any, int]) -> dict[str, int]:
+    """Convert the keys to text. Jepsen's bank test numbers its accounts."""
+    return {str(account): balance for account, balance in balances.items()}
+
+
+def _balances_read_before_transfers(recording: Recording) -> dict[str, int]:
+    """Return the balances that clients had read before the first operation that could change them."""
+    first_change_index = next((row.index for row in recording.operations if row.f not in ("audit", "read")), 0)
+    balances: dict[str, int] = {}
+    for call in (*calls_of(recording, "audit"), *calls_of(recording, "read")):
+        if isinstance(call.result, dict) and call.last.index < first_change_index:
+            balances |= with_text_keys(call.result)
+    return balances
+
+
+def _replay(recording: Recording, audit: Audit) -> Replay:
+    """Apply a node's commits to the opening balances, and find how many of them the audit shows."""
+    opening = opening_balances(recording)
+    commits = commits_by_node(recording).get(audit.node, [])
+    applied_count = sum(commit.event.time < audit.call.invoked.time for commit in commits)
+    is_certain = applied_count == len(commits) and not unreported_commits(recording, audit.node)
+
+    balances = Counter({account: opening.get(account, 0) for account in audit.balances})
+    for commit in commits[:applied_count]:
+        balances.update(commit.effects)
+    expected = dict(balances)
+
+    # A commit after the audit was sent may still have happened before the node read the balances.
+    while dict(balances) != audit.balances and applied_count < len(commits):
+        balances.update(commits[applied_count].effects)
+        applied_count += 1
+    included = commits[:applied_count] if dict(balances) == audit.balances else None
+    return Replay(audit=audit, commits=commits, included=included, expected=expected, is_certain=is_certain)

@@ -1,0 +1,140 @@
+"""Pairs each invocation in a history with its completion.
+
+As in Jepsen, an operation has two rows. A `process` has one operation open at a time, so its next row is the
+completion. `f` is the operation's name. Its outcome is `ok` if it took effect and `fail` if it did not. The outcome
+`info` means *indeterminate*: the client cannot know, for example after a timeout.
+
+    process 0  invoke  write 1  ─┐
+    process 1  invoke  read      │ one `Call`
+    process 0  ok      write 1  ─┘
+
+An operation is *due* when the workload wants it sent. It may be sent later, for example if all clients are busy.
+A *final read* comes at the end of the run, after the workload has stopped, and shows the state that was left.
+"""
+
+from typing import Any, NamedTuple
+
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import Operation, Outcome
+from chaosctl.support.units import NS_PER_S
+
+
+class Call(NamedTuple):
+    """One operation, from its invocation to its completion."""
+
+    invoked: Operation
+    completed: Operation | None
+    """None if the history ends before the operation does."""
+    deadline_ns: int
+    """An answer after this time counts against availability."""
+
+    @property
+    def is_answered(self) -> bool:
+        """Whether it succeeded, or was refused by a rule of the application."""
+        return self.completed is not None and self.completed.is_answer
+
+    @property
+    def due_ns(self) -> int:
+        """When the operation should have been sent. Its latency and its timeout run from here."""
+        return self.invoked.time - self.invoked.waited
+
+    @property
+    def elapsed_ns(self) -> int:
+        """The time from when it was due until it ended."""
+        return self.ended_ns - self.due_ns
+
+    @property
+    def latency_ns(self) -> int:
+        """The elapsed time without chaosctl's own overhead."""
+        return self.elapsed_ns - self.last.overhead
+
+    @property
+    def outcome(self) -> Outcome:
+        """How the operation ended. Without a completion, it is indeterminate."""
+        if self.completed is None:
+            return "info"
+        assert self.completed.type != "invoke", "a completion has an outcome"
+        return self.completed.type
+
+    @property
+    def result(self) -> Any:
+        """The value that an ok operation returned, otherwise None."""
+        return self.completed.value if self.completed and self.completed.type == "ok" else None
+
+    @property
+    def error(self) -> str:
+        """The name of the error, or "" if there is none."""
+        return str(self.completed.error[0]) if self.completed and self.completed.error else ""
+
+    @property
+    def nodes(self) -> set[str]:
+        """The first and the last node that the client asked. They differ after a retry elsewhere."""
+        return {self.invoked.node, self.last.node}
+
+    @property
+    def last(self) -> Operation:
+        """The completion if there is one, otherwise the invocation."""
+        return self.completed or self.invoked
+
+    @property
+    def rows(self) -> tuple[Operation, ...]:
+        """The invocation, followed by the completion if there is one."""
+        return (self.invoked, self.completed) if self.completed else (self.invoked,)
+
+    @property
+    def ended_ns(self) -> int:
+        """When the client got its answer or gave up."""
+        return self.completed.time if self.completed else self.deadline_ns
+
+    @property
+    def is_in_time(self) -> bool:
+        """Whether it was answered within the timeout."""
+        return self.is_answered and self.ended_ns <= self.deadline_ns
+
+
+def calls_of(recording: Recording, f: str | None = None) -> list[Call]:
+    """Return all calls, or those of the operation `f`, in order of invocation."""
+    calls = _all_calls(recording)
+    return list(calls) if f is None else [call for call in calls if call.invoked.f == f]
+
+
+def successful_calls(recording: Recording, f: str, *, final: bool = False) -> list[Call]:
+    """Return the successful calls of the operation `f`. With `final`, return only final reads."""
+    successes = [call for call in calls_of(recording, f) if call.outcome == "ok"]
+    return [call for call in successes if call.invoked.final] if final else successes
+
+
+@cached_per_recording
+def workload_calls(recording: Recording) -> list[Call]:
+    """Return the calls that count for availability and latency.
+
+    This leaves out three kinds of operations that the runner adds to the workload: the *preflight*, which tests the
+    setup before time 0; *probes*, such as retries; and the final reads. It also leaves out operations that were still
+    within their timeout when an interrupted run ended, because they might have succeeded.
+    """
+    last_ns = recording.operations[-1].time if recording.operations else 0
+    calls = []
+    for call in _all_calls(recording):
+        is_preflight = call.due_ns < 0
+        may_still_complete = call.completed is None and call.deadline_ns > last_ns
+        if not (is_preflight or call.invoked.probe or call.invoked.final or may_still_complete):
+            calls.append(call)
+    return calls
+
+
+@cached_per_recording
+def _all_calls(recording: Recording) -> list[Call]:
+    timeout_ns = round(recording.info.timeout * NS_PER_S)
+    calls: list[Call] = []
+    open_positions: dict[int, int] = {}  # For each process, where its open call is in `calls`.
+    for row in recording.operations:
+        if row.type == "invoke":
+            # If this process still has an open call, the new one replaces it. The old one stays without a completion.
+            open_positions[row.process] = len(calls)
+            due_ns = row.time - row.waited
+            calls.append(Call(invoked=row, completed=None, deadline_ns=due_ns + timeout_ns))
+        elif row.process in open_positions:
+            position = open_positions.pop(row.process)
+            call = calls[position]
+            calls[position] = Call(call.invoked, row, call.deadline_ns)
+    return calls

@@ -1,0 +1,81 @@
+"""When each node was down, and which nodes lost data, from the runner's events.
+
+Checks use this to see why a node could not answer, and reports to draw it. The runner, which starts and kills the
+nodes, records three events that make one `Downtime`:
+
+    event      Killed or Exited     Started      Ready
+    Downtime   died_ns ──────────── started_ns ─ ready_ns
+
+A step that never came, as when a node is not restarted, has the time END_OF_TIME.
+"""
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import END_OF_TIME
+
+
+class Downtime(NamedTuple):
+    """An interval in which a node could not serve. The node's first start counts as one."""
+
+    died_ns: int
+    """When the process ended. For the first start, this equals `started_ns`."""
+    started_ns: int = END_OF_TIME
+    """When the next process started."""
+    ready_ns: int = END_OF_TIME
+    """When that process answered `init`, the runner's first message to it, or ended without an answer."""
+
+    @property
+    def is_death(self) -> bool:
+        """Whether it began with a crash or an exit, and not with the first start."""
+        return self.died_ns < self.started_ns
+
+
+_READY_FROM_THE_START = Downtime(died_ns=0, started_ns=0, ready_ns=0)
+"""The state of a node before its first event."""
+
+
+@cached_per_recording
+def downtimes_of(recording: Recording) -> dict[str, list[Downtime]]:
+    """Return each node's downtimes in order. Nodes without any are omitted."""
+    by_node: defaultdict[str, list[Downtime]] = defaultdict(list)
+    for event in events_of(recording, Started, Ready, Killed, Exited):
+        _apply_event(event, by_node[event.node])
+    return {node: downtimes for node, downtimes in by_node.items() if downtimes}
+
+
+def nodes_down_at(recording: Recording, time_ns: int) -> set[str]:
+    """Return the nodes that were down or still starting at this time."""
+    nodes = set()
+    for node, downtimes in downtimes_of(recording).items():
+        if any(downtime.died_ns <= time_ns < downtime.ready_ns for downtime in downtimes):
+            nodes.add(node)
+    return nodes
+
+
+def nodes_with_disk_loss(recording: Recording) -> set[str]:
+    """Return the nodes on which a fault erased data that they had synced."""
+    return {start.node for start in events_of(recording, Started) if start.wiped or start.lost_syncs}
+
+
+def _apply_event(event: RunnerEvent, downtimes: list[Downtime]) -> None:
+    """Advance the last of a node's downtimes, or begin a new one."""
+    latest = downtimes[-1] if downtimes else _READY_FROM_THE_START
+    has_process = latest.started_ns != END_OF_TIME
+    is_ready = latest.ready_ns != END_OF_TIME
+
+    match event:
+        case Started() if not has_process:  # A restart.
+            downtimes[-1] = Downtime(latest.died_ns, started_ns=event.time)
+        case Started():  # The first start.
+            downtimes.append(Downtime(died_ns=event.time, started_ns=event.time))
+        case Ready() if not is_ready:
+            started_ns = min(latest.started_ns, event.time)  # Without a `Started` event, it is still END_OF_TIME.
+            downtimes[-1] = Downtime(latest.died_ns, started_ns, ready_ns=event.time)
+        case Killed() | Exited() if has_process:  # A killed node also exits. Count that once.
+            if not is_ready:  # It died while it was starting. Close that downtime, so that the two do not overlap.
+                downtimes[-1] = latest._replace(ready_ns=event.time)
+            downtimes.append(Downtime(died_ns=event.time))

@@ -1,0 +1,146 @@
+"""Events of Paxos and of replicated logs, as checks and metrics read them.
+
+The names follow Lamport's "Paxos Made Simple" and the Raft paper. A *slot* is a position in the log of Multi-Paxos.
+A protocol that chooses only one value may omit `slot`. A *term* is the period of one leader in Raft.
+
+Each class reads the recorded events that have its name in snake case, or its `tag`.
+"""
+
+from bisect import bisect_right
+from operator import itemgetter
+from typing import Any
+
+from chaosctl.analysis.history.event_types import RecordedEvent
+
+Ballot = tuple[int | str, ...]
+"""A proposal number, usually (round, proposer). Ballots compare as tuples."""
+
+
+def as_ballot(ballot: Any) -> Ballot:
+    """Convert a ballot from JSON, which is a list or a single number."""
+    return tuple(ballot) if isinstance(ballot, list | tuple) else (ballot,)
+
+
+# Paxos.
+
+
+class PaxosEvent(RecordedEvent):
+    """An event that may name a ballot."""
+
+    @staticmethod
+    def normalize(fields: dict[str, Any]) -> dict[str, Any]:
+        """Accept a single number as a ballot."""
+        if "ballot" not in fields:
+            return fields
+        return fields | {"ballot": as_ballot(fields["ballot"])}
+
+
+class Promised(PaxosEvent):
+    """An acceptor promised to accept no lower ballot."""
+
+    ballot: Ballot
+    slot: int | None = None
+    """None if the promise covers every slot, as in Multi-Paxos."""
+
+
+class BallotRefused(PaxosEvent, tag="refused"):
+    """An acceptor refused a ballot, because it had promised a higher one."""
+
+    ballot: Ballot
+    slot: int = 0
+
+
+class ProposalEvent(PaxosEvent):
+    """A step of phase 2, which ties a value to a ballot."""
+
+    ballot: Ballot
+    value: Any
+    slot: int = 0
+
+
+class Proposed(ProposalEvent):
+    """A proposer asked the acceptors to accept a value."""
+
+
+class Accepted(ProposalEvent):
+    """An acceptor saved a proposal."""
+
+
+class Learned(PaxosEvent):
+    """A learner concluded that a value is chosen."""
+
+    value: Any
+    slot: int = 0
+    ballot: Ballot | None = None
+    """None in protocols without ballots, such as Raft."""
+
+
+class ChosenSeen(Learned):
+    """A proposer concluded that its value is chosen."""
+
+
+# Replicated logs.
+
+
+class LogEvent(RecordedEvent):
+    """Something happened at an index of a node's log. Indexes start at 1."""
+
+    index: int
+
+
+class EntryAppended(LogEvent, tag="appended"):
+    """A node saved an entry."""
+
+    term: int
+    before: int
+    """The term of the previous entry."""
+    command: Any
+
+
+class EntryCommitted(LogEvent, tag="committed"):
+    """A node found out that an entry is committed."""
+
+    term: int
+    by: int
+    """The term of the leader that committed it."""
+
+
+class CommandApplied(LogEvent, tag="applied"):
+    """A node applied an entry to its state machine."""
+
+    command: Any
+
+
+class SnapshotInstalled(LogEvent, tag="installed"):
+    """A snapshot replaced all entries up to `index`."""
+
+
+class LeadsWith(RecordedEvent):
+    """A new leader described the log with which it begins its term."""
+
+    term: int
+    last: int
+    """The index of its last entry."""
+    terms: list[tuple[int, int]]
+    """(first index, term) for each run of entries with the same term, in order.
+
+    A log whose entries have the terms 1, 1, 1, 4, 4 gives [(1, 1), (4, 4)].
+    """
+
+    def term_at(self, index: int) -> int | None:
+        """Return the term of an entry, None if the log is too short, and 0 for an index before the first run."""
+        if index > self.last:
+            return None
+        started_runs = self._count_runs_up_to(index)
+        if not started_runs:
+            return 0
+        _first_index, term = self.terms[started_runs - 1]
+        return term
+
+    def has_run(self, term: int, first_index: int, last_index: int) -> bool:
+        """Return whether these entries and all between them belong to one run of this term."""
+        is_one_run = self._count_runs_up_to(first_index) == self._count_runs_up_to(last_index)
+        return is_one_run and self.term_at(last_index) == term
+
+    def _count_runs_up_to(self, index: int) -> int:
+        return bisect_right(self.terms, index, key=itemgetter(0))

@@ -1,0 +1,284 @@
+"""Events that the runner records about processes, their output and the machine.
+
+The *runner* is the part of chaosctl that starts the nodes, carries their messages and injects faults. A node reads
+messages as lines of JSON on its input, and writes them to its output. Its first message is `init`.
+
+The runner writes these events with `Journal.event`, and checks and reports read them back with the same classes. An
+event's name is that of its class in snake case, or its `tag`. Times are in nanoseconds.
+"""
+
+from typing import Self
+
+from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.analysis.history.records import UnservedOperation
+from chaosctl.node.messages import RUNNER
+
+
+class RunnerEvent(RecordedEvent, kw_only=True):
+    """Something that the runner observed. `node` is the node that it concerns, if there is one."""
+
+    from_runner = True
+
+    # These have defaults here, so that a call of `Journal.event` can leave them out.
+    name: str = ""
+    time: int = 0
+    node: str = RUNNER
+    role: str = RUNNER
+    incarnation: int = 0
+    id: str = ""
+
+    @classmethod
+    def event_name(cls) -> str:
+        """Return the name of this type in events.jsonl.gz."""
+        return str(cls.__struct_config__.tag)
+
+    @classmethod
+    def subtypes(cls) -> dict[str, type[Self]]:
+        """Return this type and all that derive from it, by event name."""
+        types = {cls.event_name(): cls}
+        for subclass in cls.__subclasses__():
+            types |= subclass.subtypes()
+        return types
+
+
+# Nodes.
+
+
+class Started(RunnerEvent):
+    """The runner started a node's process."""
+
+    wiped: bool = False
+    """Whether a fault had erased the node's disk."""
+    lost_syncs: int = 0
+    """How many of its last syncs a fault had undone."""
+
+
+class Ready(RunnerEvent):
+    """A node answered `init`."""
+
+
+class Killed(RunnerEvent):
+    """The runner killed a node. `Exited` follows."""
+
+
+class Exited(RunnerEvent):
+    """A node's process ended."""
+
+    status: int | None = None
+    expected: bool = True
+    """False if the node exited on its own."""
+    was_starting: bool = False
+    """Whether the node was still starting up."""
+    error: str = ""
+    """The line of stderr that most likely gives the cause."""
+    bug: str | None = None
+    """The exception, if the node ran one of chaosctl's built-in protocols (patterns)."""
+
+
+class Unread(RunnerEvent):
+    """A node ended with `count` delivered messages still in its input."""
+
+    count: int
+
+
+class Synced(RunnerEvent):
+    """A node synced its disk."""
+
+    writes: int | None = None
+    duration_ns: int | None = None
+
+
+class PointReached(RunnerEvent):
+    """A node passed a *point* for the nth time: a named place in its code, at which a fault is waiting to strike."""
+
+    point: str
+    nth: int
+    unsynced: list[str] | None = None
+    """If the node crashes here: the keys that it has written, but not synced. They begin with the name of a role."""
+
+
+class UnlabelledTraffic(RunnerEvent):
+    """chaosctl cannot read a program's traffic, or the traffic bypasses it. So no fault can aim at these messages."""
+
+    dest: str
+    """The receiver: a node or an address."""
+    why: str
+    """A sentence for the user."""
+
+
+# Recovery. A *stepwise* run injects its faults one at a time, and waits after each until the system serves again.
+
+
+class StepEnded(RunnerEvent):
+    """In a stepwise run, a fault and the wait for recovery from it are over."""
+
+    fault: str
+    has_recovered: bool = False
+    held_back: tuple[str, ...] = ()
+    """Operations that clients did not send during the fault, such as dequeue, so that the queue had a backlog."""
+
+
+class NotTried(RunnerEvent):
+    """A stepwise run skipped a fault."""
+
+    fault: str
+    why: str
+
+
+class NotRecovered(RunnerEvent):
+    """The runner gave up waiting for the system to serve again after the last fault."""
+
+    since_ns: int
+    """When the wait began."""
+    timeout_ns: int
+    unserved: list[UnservedOperation]
+    """The operations that still did not succeed."""
+    until_ns: int | None = None
+    """When the wait ended, if that was before this event."""
+
+
+class RecoveredLate(RunnerEvent):
+    """The system served again, but only after the runner had waited for it."""
+
+    waited_ns: int
+
+
+# Problems.
+
+
+class Problem(RunnerEvent):
+    """Something went wrong that no fault was meant to cause."""
+
+    why: str = ""
+    line: str = ""
+    """The start of the offending line of output, if there is one."""
+
+
+class Died(Problem):
+    """A node exited on its own."""
+
+    status: int | None = None
+
+
+class NodeProblem(Problem, tag="node-problem"):
+    """A node reported an error of its own."""
+
+
+class NoInitOk(Problem, tag="no-init-ok"):
+    """A node did not answer `init` in time."""
+
+
+class MalformedLine(Problem, tag="malformed-line"):
+    """A node wrote a line that is not a message."""
+
+
+class LineTooLong(Problem, tag="line-too-long"):
+    """A node wrote a line that exceeds the size limit."""
+
+
+class UnfinishedLine(Problem, tag="unfinished-line"):
+    """A node's output ended without a newline."""
+
+
+class UnknownDestination(Problem, tag="unknown-destination"):
+    """The `dest` of a message does not exist."""
+
+
+class UnknownSource(Problem, tag="unknown-source"):
+    """The `src` of a message does not exist."""
+
+
+class ForeignSource(Problem, tag="foreign-source"):
+    """The `src` of a message exists, but is not the node that wrote it."""
+
+
+class MalformedAnswer(Problem, tag="malformed-answer"):
+    """A node sent an answer that its client cannot read."""
+
+    f: str = ""
+    """The operation, if it is known."""
+
+
+class NeverAsked(Problem, tag="never-asked"):
+    """A node sent an answer whose `in_reply_to` matches no request."""
+
+
+class InboxFull(Problem, tag="inbox-full"):
+    """A node read its input so slowly that messages were dropped."""
+
+
+class LimitReached(Problem, tag="limit-reached"):
+    """chaosctl ended a simulation because of a deadlock, a busy loop or a flood of events."""
+
+
+class CommandFailed(Problem, tag="command-failed"):
+    """A command from the experiment file failed."""
+
+
+class PastNetwork(Problem, tag="past-network"):
+    """Another node reached this one over a connection that faults cannot affect."""
+
+
+# Database servers and message brokers that patterns use.
+
+
+class ServerEvent(RunnerEvent):
+    """A backend server started or stopped."""
+
+    server: str = ""
+
+
+class ServerStarted(ServerEvent):
+    """The runner started the server."""
+
+    kind: str = ""
+    """The product, such as "redis"."""
+    promise: str = ""
+    """For a broker: what it does with a message before it acknowledges it."""
+
+
+class ServerKilled(ServerEvent):
+    """A fault killed the server."""
+
+
+class ServerExited(ServerEvent):
+    """The server's process ended."""
+
+    status: int | None = None
+    expected: bool = True
+
+
+# The machine. If it is overloaded, timeouts expire without any fault. `--slowdown` stretches the experiment's times.
+
+
+class MachineBusy(RunnerEvent):
+    """A process waited for a processor or the disk for longer than a timeout of the experiment."""
+
+    process: str
+    delay_ns: float
+    timeout_ns: float
+    timeout_key: str | None = None
+    """The key that sets this timeout, if it is known."""
+    delays: tuple[tuple[float, float], ...] = ()
+    """Start and length of each delay."""
+    slowdown_needed: float = 0
+    """The `--slowdown` that makes these delays harmless; 0 if none does."""
+
+
+class MessagesLate(RunnerEvent):
+    """On average, messages arrived `mean_ns` later than planned."""
+
+    mean_ns: float
+    slowdown_needed: float = 0
+    """As in `MachineBusy`."""
+
+
+class RateNotKept(RunnerEvent):
+    """chaosctl could not send operations as fast as the experiment asked."""
+
+    late: int
+    """How many operations it sent too late."""
+    due: int
+    """How many operations it sent in all."""
+    lag_ns: float
+    """The longest delay."""

@@ -1,0 +1,120 @@
+"""Reads the events of a recording as the types in `event_types`.
+
+    for vote in events_of(recording, Voted):
+        print(vote.node, vote.term, vote.candidate)
+
+An *event* is a node's report of something that it did, or an observation of the runner, which conducts the run. Events
+are in the order in which the runner read them, which says nothing about their real order on different nodes.
+
+A node saves a *durable* event on its disk, so that a crash cannot lose it. After a restart, it may send that event late
+or a second time. So events have IDs: "n1/0/17" is event 17 of node n1 in its *incarnation* 0, before any restart.
+With these IDs, `events_of` drops the repeats, and `group_by_node` restores each node's own order.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple, TypeVar
+
+import msgspec
+
+from chaosctl.analysis.history.event_index import EventIndex, EventName
+from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.support import progress
+
+E = TypeVar("E", bound=RecordedEvent)
+
+
+def events_of(recording: Recording, *types: type[E]) -> list[E]:
+    """Return the events of these types, each event once. The types must read different event names.
+
+    Raises:
+        MalformedEventError: An event does not fit its type. To skip it could hide a violation.
+
+    """
+    return list(iter_events(recording, *types))
+
+
+def iter_events(recording: Recording, *types: type[E]) -> Iterator[E]:
+    """Like `events_of`, but one at a time. Use it for events that occur with every operation."""
+    # The name of a type's events is its msgspec tag.
+    types_by_name = {str(event_type.__struct_config__.tag): event_type for event_type in types}
+    assert len(types_by_name) == len(set(types)), "the types read different event names"
+    names = [EventName(name, event_type.from_runner) for name, event_type in types_by_name.items()]
+
+    for row in event_rows(recording, names):
+        event_type = types_by_name[row.event]
+        # Unrelated events may share a name, such as "committed". Then only the wanted ones have the field `marker`.
+        if not event_type.marker or event_type.marker in row.fields:
+            yield event_type.from_row(row)
+
+
+def node_events(recording: Recording, *names: str) -> list[EventRow]:
+    """Return the rows that nodes emitted under these names, each once. Use `events_of` to read their fields."""
+    return list(event_rows(recording, map(EventName, names)))
+
+
+def was_emitted(recording: Recording, *names: str) -> bool:
+    """Return whether a node emitted an event under one of these names."""
+    return any(event_rows(recording, map(EventName, names)))
+
+
+def event_rows(recording: Recording, names: Iterable[EventName]) -> Iterator[EventRow]:
+    """Yield the rows that have one of these names, each once."""
+    return _index(recording).rows(names)
+
+
+@cached_per_recording
+def last_event_ns(recording: Recording) -> int:
+    """Return the time of the last event, or 0 if there is none."""
+    return max((row.time for row in recording.events), default=0)
+
+
+def group_by_node(events: Iterable[E]) -> dict[str, list[E]]:
+    """Group events by node, in the order of emission. Without IDs such as "n1/0/17", a node's order stays as given."""
+    groups: defaultdict[str, list[E]] = defaultdict(list)
+    for event in events:
+        groups[event.node].append(event)
+    return {node: _in_emission_order(group) for node, group in groups.items()}
+
+
+def incarnation_of(event: RecordedEvent) -> int:
+    """Return how often a node had restarted when it emitted an event. It may have sent it only after a restart."""
+    event_id = _parse_id(event)
+    return event_id.incarnation if event_id else event.incarnation
+
+
+def json_key(value: object) -> bytes:
+    """Return a hash key for a JSON value. Unlike in Python, 1, 1.0 and true differ."""
+    return msgspec.json.encode(value, order="deterministic")
+
+
+@cached_per_recording
+def _index(recording: Recording) -> EventIndex:
+    with progress.step("Reading events"):
+        return EventIndex(recording.events)
+
+
+def _in_emission_order(events: list[E]) -> list[E]:
+    """Sort one node's events by their IDs. If any ID has another form, keep the given order."""
+    sort_keys = []
+    for position, event in enumerate(events):
+        event_id = _parse_id(event)
+        if event_id is None:
+            return events
+        sort_keys.append((event_id, position))
+    return [events[position] for _, position in sorted(sort_keys)]
+
+
+class _EventId(NamedTuple):
+    incarnation: int
+    number: int
+
+
+def _parse_id(event: RecordedEvent) -> _EventId | None:
+    """Parse an ID such as "n1/0/17". Return None for an ID of another form."""
+    match event.id.rsplit("/", 2):
+        case [event.node, incarnation, number] if incarnation.isdecimal() and number.isdecimal():
+            return _EventId(int(incarnation), int(number))
+    return None

@@ -1,0 +1,259 @@
+"""The schemas of verdict.json (`VerdictDocument`) and baseline.json (`BaselineComparison`).
+
+`verdict/` fills them in, and reports read them back. Field names are keys of these files. As in Jepsen, `valid` is the
+verdict of one check or threshold, and `why` is always a sentence for the user.
+
+A *check* tests one guarantee, such as linearizability. A *threshold* is a limit on a metric, such as availability.
+A *baseline* holds the saved metrics of an experiment over several seeds, with which later runs are compared.
+
+A result is *suspected* if it looks like a failure, but a short run or a busy machine could also explain it. Its verdict
+is unknown. Two settings of the experiment give a run more time. In the *grace period* (`grace`), all faults have ended
+and the clients continue. During `settle`, which follows, the clients are silent.
+
+Operations are identified by the `index` of their rows in history.jsonl.
+"""
+
+from collections.abc import Sequence
+from enum import IntEnum, StrEnum
+
+import msgspec
+
+from chaosctl.support.errors import ExitCode
+
+SIMULATION_LIMIT = "simulation-limit"
+"""The `cause` of a run that the simulation had to stop: a deadlock, an endless loop or a storm of messages."""
+
+
+class Verdict(StrEnum):
+    """The result of a check or a run. When combined, fail outranks unknown, and unknown outranks pass."""
+
+    PASS = "pass"  # noqa: S105 (a verdict, not a password)
+    FAIL = "fail"
+    UNKNOWN = "unknown"
+
+    @classmethod
+    def worst(cls, verdicts: Sequence["Verdict"]) -> "Verdict":
+        """Return the verdict that outranks the others, or PASS for an empty sequence."""
+        for verdict in (cls.FAIL, cls.UNKNOWN):
+            if verdict in verdicts:
+                return verdict
+        return cls.PASS
+
+
+# The result of one check.
+
+
+class Evidence(msgspec.Struct, frozen=True):
+    """One fact behind a result: a sentence, and the rows that support it."""
+
+    text: str
+    operations: tuple[int, ...] = ()
+    """Indexes of operations (their `index`)."""
+    events: tuple[str, ...] = ()
+    """Ids of events."""
+    messages: tuple[int, ...] = ()
+    """Ids of messages."""
+    faults: tuple[int, ...] = ()
+    """Faults, by the `occurrence` of their rows in faults.jsonl."""
+    time_ns: int | None = None
+    node: str = ""
+    """A node whose stderr may explain the finding."""
+    untimed_text: str = ""
+    """If `text` names the time: the sentence without it, for tables with a column of times."""
+
+
+class LinearizationStep(msgspec.Struct, kw_only=True):
+    """One step of a linearization."""
+
+    operation: int
+    """Index of the invocation."""
+    state: str
+    """The object's state afterwards, as JSON."""
+
+
+class Counterexample(msgspec.Struct, kw_only=True):
+    """A counterexample to linearizability: the shortest prefix of one object's history that has no valid order."""
+
+    key: str
+    model: str
+    """Class name of the model, such as "Register"."""
+    until: int
+    """Index of the last row of the prefix."""
+    stuck: int
+    """Invocation of the operation with the wrong answer: the one that ends at `until`, or an earlier stale read."""
+    involved: list[int] = []
+    """Invocations that remain after shrinking the prefix."""
+    order: list[LinearizationStep] = []
+    """A valid order of the prefix without its last row."""
+    instead: list[str] = []
+    """Answers that would have been valid for `stuck`, as JSON."""
+    missed: int | None = None
+    """Invocation of the write that `stuck` should have seen."""
+
+
+class CycleStep(msgspec.Struct, kw_only=True):
+    """A dependency between two transactions, each given by the index of its invocation."""
+
+    before: int
+    after: int
+    kind: str
+    """Adya's ww, wr or rw, or "time" for session order and real-time order."""
+    why: str
+
+
+class Cycle(msgspec.Struct, kw_only=True):
+    """A cycle of dependencies. `name` is the anomaly, such as "G1c", and `meaning` explains it."""
+
+    name: str
+    meaning: str
+    steps: list[CycleStep] = []
+
+
+class Rank(IntEnum):
+    """The order in which reports show failed checks: damaged data, a broken rule of the protocol, missing progress."""
+
+    DATA = 0
+    PROTOCOL = 1
+    PROGRESS = 2
+
+
+class Overdue(msgspec.Struct, frozen=True):
+    """Something that should have happened and has not yet. `verdict/liveness.py` decides whether it is too late."""
+
+    since_ns: int
+    """Since when it has been due."""
+    waits_for: tuple[str, ...]
+    """The nodes without which it cannot happen."""
+    needs_ns: int | None = None
+    """How long it may take; None for the system's recovery time."""
+    until_ns: int | None = None
+    """When it was last seen missing; None for the end of the grace period."""
+
+
+class CheckResult(msgspec.Struct, frozen=True):
+    """The result of one check: its verdict, the reason in one sentence, and the evidence."""
+
+    valid: Verdict
+    why: str = ""
+    evidence: list[Evidence] = []
+    counts: dict[str, int] = {}
+    """How much the check compared, such as the number of reads."""
+    contradiction: Counterexample | None = None
+    """Why no order of effects exists, for the drawing."""
+    cycle: Cycle | None = None
+    """The dependency cycle between transactions, for the drawing."""
+    overdue: Overdue | None = None
+    """Set if the finding is about something that may still happen."""
+    rank: Rank = Rank.PROTOCOL
+    is_suspected: bool = False
+    """The check found something, but the run was too short or too disturbed to call it a failure."""
+    more_time_s: dict[str, float] = {}
+    """The longer times with which a new run would clear or confirm the suspicion, such as {"grace": 4.0}."""
+    disturbance: str = ""
+    """The effect of a busy machine, if that is why the result is unknown."""
+
+
+# verdict.json
+
+
+class ThresholdResult(msgspec.Struct, kw_only=True):
+    """A threshold of the experiment file, with the measured `value` and the verdict (`valid`)."""
+
+    metric: str
+    valid: str
+    phase: str = "all"
+    """This and the next three fields select one value of the metric, as in `RunMetrics.find`."""
+    side: str | None = None
+    f: str | None = None
+    type: str | None = None
+    min: float | None = None
+    max: float | None = None
+    value: float | None = None
+    is_lower_bound: bool = False
+    samples: int = 0
+    why: str = ""
+    is_suspected: bool = False
+    """The threshold was missed, but a busy machine may be to blame."""
+    disturbance: str = ""
+    """The effect of a busy machine, if that is why the result is unknown."""
+
+
+class VerdictDocument(msgspec.Struct, kw_only=True):
+    """The content of verdict.json."""
+
+    verdict: str
+    expected: str = "pass"
+    """The verdict that the experiment file expects."""
+    as_expected: bool = True
+    exit_code: int = 0
+    why: str = ""
+    cause: str = ""
+    """What `why` is about: a check, a threshold's metric, or a gap such as "incomplete". Empty for a pass."""
+    reasons: list[str] = []
+    """What else keeps the run from passing, such as a fault that had no effect."""
+    checks: dict[str, CheckResult] = {}
+    thresholds: list[ThresholdResult] = []
+    disturbance: str = ""
+    """How a busy machine disturbed the run, if it did. Times and rates then describe the machine too."""
+    why_cites_disturbance: bool = False
+    """Whether `why` includes `disturbance`, so that reports need not repeat it."""
+
+    @property
+    def violated(self) -> list[str]:
+        """The names of the failed checks, then the metrics of the failed thresholds."""
+        checks = [name for name, check in self.checks.items() if check.valid == Verdict.FAIL]
+        return checks + [threshold.metric for threshold in self.thresholds if threshold.valid == Verdict.FAIL]
+
+    @property
+    def has_suspected_check(self) -> bool:
+        """Whether a check found something that may be a bug. Another run that passes may only have missed it."""
+        return any(check.is_suspected for check in self.checks.values())
+
+    @property
+    def is_suspected(self) -> bool:
+        """Whether the run is not as expected because of a suspected check or threshold, or a possible livelock.
+
+        A search over many runs may pass with a few unknown ones, but never with one of these.
+        """
+        has_suspicion = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
+        return (has_suspicion or self.cause == SIMULATION_LIMIT) and self.exit_code == ExitCode.UNKNOWN
+
+
+# baseline.json
+
+
+class BaselineChange(msgspec.Struct, kw_only=True):
+    """One difference from the baseline."""
+
+    what: str
+    """The name of a metric, or "verdict"."""
+    side: str = ""
+    phase: str
+    is_worse: bool
+    seed: int
+    """A seed that shows the change. `seed_before` and `seed_now` are its values."""
+    why: str = ""
+    before: float | None = None
+    """Median over the baseline's seeds."""
+    now: float | None = None
+    """Median over the same seeds with the current code."""
+    unit: str = ""
+    seed_before: float | None = None
+    seed_now: float | None = None
+    spread: tuple[float, float] | None = None
+    """Lowest and highest value of the baseline's seeds. Set if the change exceeds the tolerance, but may be chance."""
+
+
+class BaselineComparison(msgspec.Struct, kw_only=True):
+    """The content of baseline.json: how an experiment differs from its baseline, worst change first."""
+
+    experiment: str
+    file: str
+    """The experiment as the user named it."""
+    results: str = "results"
+    """The results folder as the user named it."""
+    worse: int
+    """Number of metrics that got worse, plus one if the verdict did."""
+    changes: list[BaselineChange]
+    not_compared: list[str] = []
+    """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""

@@ -1,0 +1,92 @@
+"""Appends lines to a run's logs and reads them back. A log is compressed if the file's name ends in .gz.
+
+A compressed log is a series of gzip members (RFC 1952, section 2.2), one for each flush. So it is a valid file after
+every write, and `zcat` also reads the log of a run that was killed.
+
+A log may come from another machine, so the reader limits how far it expands and how long a line may be.
+"""
+
+import gzip
+import zlib
+from collections.abc import Iterator
+from contextlib import suppress
+from io import BytesIO
+from pathlib import Path
+
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput
+
+COMPRESSION_LEVEL = 4
+"""Leaves about a twelfth of a message log. Higher levels delay the runner, and save little more."""
+
+MAX_EXPANSION = 100
+"""A file that expands to more than this multiple of its size, plus one chunk, is rejected as a decompression bomb."""
+
+MIB = 1024 * 1024
+MAX_LINE_BYTES = 64 * MIB
+CHUNK_BYTES = MIB // 4
+
+
+def bytes_to_append(path: Path, lines: bytes) -> bytes:
+    """Return the bytes that append these lines to a log. The same lines always give the same bytes."""
+    if not _is_compressed(path):
+        return lines
+    member = gzip.compress(lines, COMPRESSION_LEVEL, mtime=0)
+    # A reader would reject lines that compress too well, so store those as they are.
+    looks_like_bomb = len(lines) > MAX_EXPANSION * len(member)
+    return gzip.compress(lines, zlib.Z_NO_COMPRESSION, mtime=0) if looks_like_bomb else member
+
+
+def read_lines(path: Path) -> Iterator[bytes]:
+    """Yield the lines of a log with their line ends, or none if it does not exist. Raises BadInput if it is damaged.
+
+    A truncated log is read as far as it goes. Use `is_torn` to detect it.
+    """
+    partial_line = bytearray()
+    with suppress(EOFError):  # The log ends inside a gzip member.
+        for chunk in _read_chunks(path):
+            lines, newline, rest = chunk.rpartition(b"\n")
+            if newline:
+                yield from BytesIO(partial_line + lines + newline)
+                partial_line.clear()
+            partial_line += rest
+            if len(partial_line) > MAX_LINE_BYTES:
+                raise BadInput(f"{path}: invalid run file: a line is longer than {MAX_LINE_BYTES // MIB} MiB.")
+    if partial_line:
+        yield bytes(partial_line)
+
+
+def is_torn(path: Path) -> bool:
+    """Return whether a log ends in the middle of a write."""
+    is_inside_line = False
+    try:
+        for chunk in _read_chunks(path):
+            is_inside_line = not chunk.endswith(b"\n")
+    except EOFError:
+        return True
+    except BadInput:
+        # Other damage is left to `read_lines`. Raising it here would stop even a report that never reads this log.
+        return False
+    return is_inside_line
+
+
+def _read_chunks(path: Path) -> Iterator[bytes]:
+    """Yield the content of a log in pieces. Raises EOFError if it ends inside a gzip member."""
+    try:
+        allowed_bytes = MAX_EXPANSION * path.stat().st_size + CHUNK_BYTES
+        with gzip.open(path) if _is_compressed(path) else path.open("rb") as file:
+            while chunk := file.read1(CHUNK_BYTES):  # `read` would drop what precedes a truncation.
+                allowed_bytes -= len(chunk)
+                if allowed_bytes < 0:
+                    raise BadInput(f"{path}: invalid run file: it expands to over {MAX_EXPANSION} times its size.")
+                yield chunk
+    except FileNotFoundError:
+        return
+    except (gzip.BadGzipFile, zlib.error) as error:
+        raise BadInput(f"{path}: invalid run file: {error}") from error
+    except OSError as error:
+        raise cannot_read(path, error) from error
+
+
+def _is_compressed(path: Path) -> bool:
+    return path.suffix == ".gz"

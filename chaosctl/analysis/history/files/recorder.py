@@ -1,0 +1,177 @@
+"""Records the rows of a run, to the files of its folder or to memory.
+
+There are four logs: the clients' operations, the nodes' events, the faults, and optionally all network messages.
+
+Files are written through bounded buffers, so memory does not grow with the length of a run. Faults are not buffered:
+each is in faults.jsonl before it is applied.
+"""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from chaosctl.analysis.history.files.folder import EVENTS_FILE, FAULTS_FILE, HISTORY_FILE, MESSAGES_FILE
+from chaosctl.analysis.history.files.log_files import bytes_to_append
+from chaosctl.analysis.history.files.seen_events import SeenEvents
+from chaosctl.analysis.history.files.stored_run import read_recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
+from chaosctl.support.error_messages import cannot_write
+
+Row = TypeVar("Row")
+
+MAX_BUFFER_BYTES = 128 * 1024
+"""A file's buffer is flushed when it reaches this size. It is small because compressing it blocks the whole run."""
+
+ROWS_PER_BATCH = 32
+"""Encoding rows in batches is about four times as fast as one by one."""
+
+
+OPEN_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0)  # Only Windows has O_BINARY.
+
+
+class Recorder:
+    """Collects the rows of one run. Rows are encoded later, so callers must not change them.
+
+    `message(row)` records a row of the message log if `messages_wanted`. It is called several times per message, so it
+    is an attribute that holds the log's own `append`. A method would cost one more call for each row.
+
+    Methods that write raise RunError if that fails.
+    """
+
+    def __init__(self, folder: Path | None, *, messages_wanted: bool) -> None:
+        self.messages_wanted = messages_wanted
+        self._folder = folder
+        self._seen_events = SeenEvents()
+        self._files: list[RowsFile] = []
+        self._operations: list[Operation] | RowsFile = self._open(HISTORY_FILE)
+        self._events: list[EventRow] | RowsFile = self._open(EVENTS_FILE)
+        self._faults: list[FaultRow] | RowsFile = self._open(FAULTS_FILE)
+        self._messages: list[MessageRow] | RowsFile = self._open(MESSAGES_FILE) if messages_wanted else []
+        self.message: Callable[[MessageRow], None] = self._messages.append if messages_wanted else _ignore
+
+    @classmethod
+    def to_folder(cls, path: Path, *, messages_wanted: bool = True) -> "Recorder":
+        """Return a recorder that writes the logs of the run folder `path`."""
+        return cls(path, messages_wanted=messages_wanted)
+
+    @classmethod
+    def in_memory(cls, *, messages_wanted: bool = True) -> "Recorder":
+        """Return a recorder that writes no files, for searches with thousands of runs."""
+        return cls(None, messages_wanted=messages_wanted)
+
+    def operation(self, row: Operation) -> None:
+        """Record an invocation or a completion."""
+        self._operations.append(row)
+
+    def event(self, row: EventRow) -> None:
+        """Record an event, unless its id was seen before. A node may send an event again after a restart."""
+        if row.id:
+            is_first_copy = self._seen_events.mark_seen(row.id)
+            if not is_first_copy:
+                return
+        self._events.append(row)
+
+    def fault(self, row: FaultRow) -> None:
+        """Record a fault, and flush it to its file."""
+        self._faults.append(row)
+        if isinstance(self._faults, RowsFile):
+            self._faults.flush()
+
+    def flush(self) -> None:
+        """Write all buffered rows."""
+        for file in self._files:
+            file.flush()
+
+    def close(self) -> None:
+        """Flush and close the files. Later rows are dropped."""
+        try:
+            self.flush()
+        finally:
+            for file in self._files:
+                file.close()
+
+    def recording(self, info: RunInfo) -> Recording:
+        """Return the rows so far, read back from the folder if there is one."""
+        if self._folder is None:
+            messages = _as_list(self._messages).copy()
+            return Recording(
+                info,
+                operations=_as_list(self._operations),
+                events=_as_list(self._events),
+                faults=_as_list(self._faults),
+                messages=lambda: iter(messages),
+            )
+        self.flush()
+        return read_recording(self._folder, info)
+
+    def _open(self, name: str) -> "list[Row] | RowsFile":
+        """Return a `RowsFile`, or a list if there is no folder."""
+        if self._folder is None:
+            return []
+        file = RowsFile(self._folder / name)
+        self._files.append(file)
+        return file
+
+
+class RowsFile:
+    """A buffered JSONL file. After a failed write it drops all rows, so that the file has no gap."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._rows: list[object] = []
+        self._buffer = bytearray()
+        self._encode_lines = msgspec.json.Encoder().encode_lines
+        try:
+            self._descriptor = os.open(path, OPEN_FLAGS, 0o644)
+        except OSError as error:
+            raise cannot_write(path, error) from error
+        self._is_open = True
+        self._write(b"")  # An empty file is not valid gzip. For a .gz file, this writes a member without content.
+
+    def append(self, row: object) -> None:
+        self._rows.append(row)
+        if len(self._rows) >= ROWS_PER_BATCH:
+            self._encode()
+            if len(self._buffer) >= MAX_BUFFER_BYTES:
+                self.flush()
+
+    def flush(self) -> None:
+        """Write all rows out; raises RunError the first time that fails."""
+        self._encode()
+        lines = bytes(self._buffer)
+        self._buffer.clear()
+        if lines and self._is_open:
+            self._write(lines)
+
+    def close(self) -> None:
+        """Close the file without flushing."""
+        if self._is_open:
+            self._is_open = False
+            os.close(self._descriptor)
+
+    def _encode(self) -> None:
+        self._buffer += self._encode_lines(self._rows)
+        self._rows.clear()
+
+    def _write(self, lines: bytes) -> None:
+        remaining = memoryview(bytes_to_append(self._path, lines))
+        try:
+            while remaining:  # On a full disk, the first write is short and only the next one fails.
+                written = os.write(self._descriptor, remaining)
+                remaining = remaining[written:]
+        except OSError as error:
+            self.close()
+            raise cannot_write(self._path, error) from error
+
+
+def _ignore(_row: MessageRow) -> None:
+    """Drop a row of the message log."""
+
+
+def _as_list(rows: list[Row] | RowsFile) -> list[Row]:
+    assert isinstance(rows, list), "a recorder without a folder has no files"
+    return rows

@@ -1,0 +1,188 @@
+"""Finds the run folders that a command such as `chaosctl report` should read.
+
+Each run has a folder such as `results/bully-leader-crash/2026-07-01T120000Z-42`: experiment, start time and seed.
+Beside these folders, the link `latest` points to the newest one. Results may come from another machine, so no link may
+lead out of them.
+
+The user may name runs by path, by experiment or as `latest` (`find_runs`). Reports for CI cover everything that the
+previous command did, so a command with several runs or an error leaves a record of them (`CommandRuns`).
+"""
+
+import difflib
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from chaosctl.analysis.history.files.folder import (
+    LAST_COMMAND_FILE,
+    LATEST_LINK,
+    RUN_FILE,
+    leaves_folder,
+    read_json,
+    safe_join,
+    validate_json,
+    write_json,
+)
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput
+
+# Finding the runs that a user names.
+
+
+def find_runs(names: Sequence[str], results: Path) -> list[Path]:
+    """Return the run folder for each name, or the newest run if there are no names.
+
+    A name is a path (also relative to `results`), `latest`, or an experiment such as "bully/leader-crash", which means
+    its newest run. BadInput lists all names that were not found.
+    """
+    if not names:
+        return [_newest_run(results)]
+    runs = []
+    diagnostics = []
+    for name in names:
+        try:
+            runs.append(_find_run(name, results))
+        except BadInput as error:
+            diagnostics.extend(error.diagnostics)
+    if diagnostics:
+        raise BadInput(diagnostics)
+    return runs
+
+
+def _find_run(name: str, results: Path) -> Path:
+    if name == LATEST_LINK and not Path(name).exists():
+        return _newest_run(results)
+
+    experiment_folder = results / name.replace("/", "-")
+    for path in (Path(name), results / name, experiment_folder):
+        try:
+            run = _run_at(_follow_latest_link(path, results))
+        except (OSError, ValueError) as error:  # ValueError: a null byte in the name, or a `latest` that is no text.
+            raise BadInput(f"{name}: cannot be read: {error}") from error
+        if run is not None:
+            return run
+    raise _no_such_run_error(name, results)
+
+
+def _run_at(folder: Path) -> Path | None:
+    """Return the folder if it is a run, or else the newest run in it, if any."""
+    if (folder / RUN_FILE).is_file():
+        return folder
+    return max(_runs_in(folder), key=_start_order, default=None)
+
+
+def _no_such_run_error(name: str, results: Path) -> BadInput:
+    if Path(name).exists():
+        return BadInput(f"{name}: not a run folder. It has no {RUN_FILE}.")
+    experiments = [path.name for path in results.glob("*") if path.is_dir()]
+    similar_names = difflib.get_close_matches(name, experiments, n=1)
+    hint = f'; did you mean "{similar_names[0]}"?' if similar_names else ""
+    return BadInput(f"{name}: no such run in {results}{hint}")
+
+
+def _follow_latest_link(path: Path, results: Path) -> Path:
+    """Return the folder that a path refers to. Raises BadInput if a link leads out of the results."""
+    if path.name != LATEST_LINK:
+        _reject_links_in_results(path, results)
+        return path
+
+    experiment = path.parent
+    _reject_links_in_results(experiment, results)
+    if path.is_symlink():
+        safe_join(experiment, str(path.readlink()))  # Rejects a link to anything but a sibling.
+    elif path.is_file():  # Where symlinks fail, it is a file with the name.
+        return safe_join(experiment, path.read_text(encoding="utf-8").strip())
+    return path
+
+
+def _reject_links_in_results(path: Path, results: Path) -> None:
+    """Raise BadInput if a path passes a link below `results`. A path outside is the user's own choice."""
+    relative = Path(os.path.relpath(path, results))
+    if not relative.is_relative_to(".."):
+        safe_join(results, *relative.parts)
+
+
+def _newest_run(results: Path) -> Path:
+    try:
+        experiments = [path for path in results.glob("*") if not path.is_symlink()]
+        runs = [run for experiment in experiments for run in _runs_in(experiment)]
+    except OSError as error:
+        raise cannot_read(results, error) from error
+    if not runs:
+        raise BadInput(f"{results}: contains no runs. Run `chaosctl run EXPERIMENT` first.")
+    return max(runs, key=_start_order)
+
+
+def _runs_in(experiment: Path) -> list[Path]:
+    """Return an experiment's run folders, without the link `latest`."""
+    return [path.parent for path in experiment.glob(f"*/{RUN_FILE}") if not path.parent.is_symlink()]
+
+
+def _start_order(run: Path) -> tuple[str, int]:
+    """Sort key: the start time in the folder's name. Of runs that started in one second, the last to end is newest."""
+    started, _, _seed = run.name.partition("Z-")
+    ended_ns = (run / RUN_FILE).lstat().st_mtime_ns
+    return started, ended_ns
+
+
+# The record of the last command.
+
+
+class CommandRuns(msgspec.Struct):
+    """What one command did, so that the reports for CI agree with its exit code."""
+
+    runs: list[tuple[str, str]] = []
+    """The folder of each run, as (experiment folder, run folder)."""
+    errors: dict[str, str] = {}
+    """The error of each experiment that could not run."""
+    newest: str = ""
+    """The newest run when the command ended. If there is a newer one, this record is out of date."""
+
+    def add(self, folder: Path) -> None:
+        """Record that the command made the run in this folder."""
+        self.runs.append((folder.parent.name, folder.name))
+
+    def folders(self, results: Path) -> list[Path]:
+        """Return the folders of the command's runs."""
+        return [safe_join(results, experiment, run) for experiment, run in self.runs]
+
+
+def save_command(results: Path, command: CommandRuns) -> None:
+    """Record the runs and errors of a command. A single run needs no record, since it is the newest."""
+    if command.errors:  # An invalid experiment ends the command before any run has created the folder.
+        with suppress(OSError):
+            results.mkdir(parents=True, exist_ok=True)
+    if not results.is_dir() or not os.access(results, os.W_OK):
+        # Writing would raise an error, which would hide the error that the command is about to report.
+        return
+    if command.errors or len(command.runs) > 1:
+        write_json(results / LAST_COMMAND_FILE, msgspec.structs.replace(command, newest=_newest_run_name(results)))
+    else:
+        (results / LAST_COMMAND_FILE).unlink(missing_ok=True)
+
+
+def read_last_command(results: Path) -> CommandRuns:
+    """Return the runs and errors of the last command. Raises BadInput if there are none."""
+    file = safe_join(results, LAST_COMMAND_FILE)
+    if file.is_file():
+        command = validate_json(file, read_json(file), CommandRuns)
+        if any(leaves_folder(experiment) or leaves_folder(run) for experiment, run in command.runs):
+            raise BadInput(f"{file}: invalid run file: it names a folder outside {results}.")
+        if command.newest == _newest_run_name(results):
+            return command
+
+    # Without a current record, the last command made a single run.
+    command = CommandRuns()
+    command.add(_newest_run(results))
+    return command
+
+
+def _newest_run_name(results: Path) -> str:
+    """Return the newest run as "experiment/run", or "" if there is none."""
+    try:
+        return _newest_run(results).relative_to(results).as_posix()
+    except BadInput:
+        return ""

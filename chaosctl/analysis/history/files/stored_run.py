@@ -1,0 +1,204 @@
+"""Reads a run folder back into a `StoredRun`, for reports and the commands `check` and `replay`.
+
+`folder.py` describes the files. The folder may belong to a run that was killed, so a missing verdict or a truncated
+log is no error: the recording is marked as incomplete. Any other damage raises BadInput.
+"""
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+import tomli
+
+from chaosctl.analysis.history.event_types import MalformedEventError
+from chaosctl.analysis.history.event_types.runner import RunnerEvent
+from chaosctl.analysis.history.files.findings import BaselineComparison, VerdictDocument
+from chaosctl.analysis.history.files.folder import (
+    BASELINE_FILE,
+    EVENTS_FILE,
+    EXPERIMENT_FILE,
+    FAULTS_FILE,
+    FORMAT_VERSION,
+    HISTORY_FILE,
+    LOG_FILES,
+    MESSAGES_FILE,
+    METRICS_FILE,
+    RUN_FILE,
+    VERDICT_FILE,
+    invalid_file_error,
+    read_json,
+    safe_join,
+    validate_json,
+)
+from chaosctl.analysis.history.files.log_files import is_torn
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, StoredRows, read_operations, read_rows
+from chaosctl.experiment.subject import APPLICATION_TEXT, service_text
+from chaosctl.node.messages import RUNNER
+from chaosctl.support import progress
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput
+
+T = TypeVar("T")
+
+
+# The parts of experiment.toml that reports show.
+
+
+class StoredService(msgspec.Struct):
+    """The `[system.service]` table of a stored experiment."""
+
+    start: list[str] = []
+    endpoints: list[str] = []
+    kind: str = ""
+    options: dict[str, Any] = {}
+
+
+class StoredSystem(msgspec.Struct):
+    """The `[system]` table of a stored experiment."""
+
+    broken: str = ""
+    """The name of the deliberate bug, if the system is a broken variant of a built-in protocol."""
+    command: list[str] = []
+    service: StoredService | None = None
+    services: dict[str, StoredService] = {}
+    options: dict[str, Any] = {}
+
+    @property
+    def subject_text(self) -> str:
+        """The user's program, in a few words."""
+        if self.services:
+            return APPLICATION_TEXT
+        if self.service is not None:
+            return service_text(self.service.start, self.service.endpoints, self.service.kind)
+        return f"your node {' '.join(self.command)}".strip()
+
+
+class StoredExpect(msgspec.Struct):
+    """The `[expect]` table of a stored experiment."""
+
+    violates: list[str] = []
+
+
+class StoredExperiment(msgspec.Struct):
+    """The parts of experiment.toml that reports show. Unlike `experiment.load`, reading them runs no user's code."""
+
+    description: str = ""
+    highlight: list[str] = []
+    system: StoredSystem = msgspec.field(default_factory=StoredSystem)
+    expect: StoredExpect = msgspec.field(default_factory=StoredExpect)
+
+
+# The whole run.
+
+
+class StoredRun(msgspec.Struct, frozen=True):
+    """The content of a run folder. `verdict` and `metrics` are None if the run did not finish."""
+
+    folder: Path
+    metadata: dict[str, Any]
+    """The content of run.json: the seed, the runtime, versions and other facts about how the run was made."""
+    recording: Recording
+    verdict: VerdictDocument | None
+    metrics: RunMetrics | None
+    experiment: StoredExperiment = msgspec.field(default_factory=StoredExperiment)
+    baseline: BaselineComparison | None = None
+    """None if the run was not compared with a baseline."""
+
+    @property
+    def is_worse(self) -> bool:
+        """Whether the experiment is worse than its saved results (the baseline). That fails even a passing run."""
+        return self.baseline is not None and self.baseline.worse > 0
+
+
+@progress.step("Reading the run")
+def read_run(folder: Path) -> StoredRun:
+    """Read a run folder. For an interrupted run, `recording.complete` is false and its notes say what is missing."""
+    for name in (EXPERIMENT_FILE, RUN_FILE, VERDICT_FILE, METRICS_FILE, BASELINE_FILE, *LOG_FILES):
+        safe_join(folder, name)  # Rejects links and special files.
+
+    metadata = _read_run_json(folder)
+    info = validate_json(folder / RUN_FILE, metadata["declared"], RunInfo)
+    recording = read_recording(folder, info)
+    _validate_runner_events(folder / EVENTS_FILE, recording.events)
+    recording.notes = _interruption_notes(folder, has_finished=bool(metadata.get("complete")))
+    recording.complete = not recording.notes
+
+    metrics = _read_optional(folder / METRICS_FILE, dict[str, MeasuredMetric])
+    return StoredRun(
+        folder=folder,
+        metadata=metadata,
+        recording=recording,
+        verdict=_read_optional(folder / VERDICT_FILE, VerdictDocument),
+        metrics=None if metrics is None else RunMetrics(metrics),
+        experiment=_read_experiment(folder / EXPERIMENT_FILE),
+        baseline=_read_optional(folder / BASELINE_FILE, BaselineComparison),
+    )
+
+
+@progress.step("Reading operations")
+def read_recording(folder: Path, info: RunInfo) -> Recording:
+    """Read the rows of a run folder. Events and messages are read only on demand."""
+    return Recording(
+        info,
+        operations=list(read_operations(folder / HISTORY_FILE)),
+        events=StoredRows(folder / EVENTS_FILE, EventRow),
+        faults=list(read_rows(folder / FAULTS_FILE, FaultRow)),
+        messages=lambda: read_rows(folder / MESSAGES_FILE, MessageRow),
+    )
+
+
+def _read_run_json(folder: Path) -> dict[str, Any]:
+    """Return the content of run.json, after checking that chaosctl wrote it in a format that this version reads."""
+    if not folder.is_dir():
+        problem = "not a folder" if folder.exists() else "no such folder"
+        raise BadInput(f"{folder}: {problem}")
+
+    metadata = read_json(folder / RUN_FILE)
+    if metadata is None:
+        raise BadInput(f"{folder}: not a run folder. It has no {RUN_FILE}.")
+    if not isinstance(metadata, dict) or "declared" not in metadata:
+        raise invalid_file_error(folder / RUN_FILE, "not written by chaosctl: `declared` is missing.")
+
+    version = metadata.get("format", FORMAT_VERSION)
+    if not isinstance(version, int) or version > FORMAT_VERSION:
+        message = f"a newer chaosctl wrote this run (format {version}). This one reads formats up to {FORMAT_VERSION}."
+        raise invalid_file_error(folder / RUN_FILE, message, key="format")
+    return metadata
+
+
+def _validate_runner_events(file: Path, events: Iterable[EventRow]) -> None:
+    """Raise BadInput if an event of the runner does not fit its type. Verdicts and reports rely on their fields."""
+    types = RunnerEvent.subtypes()
+    for line, row in enumerate(events, 1):
+        if row.role == RUNNER and row.event in types:
+            try:
+                types[row.event].from_row(row)
+            except MalformedEventError as error:
+                raise invalid_file_error(file, f"invalid {error}", line=line) from error
+
+
+def _interruption_notes(folder: Path, *, has_finished: bool) -> list[str]:
+    """Return a sentence for each sign that a run was interrupted."""
+    notes = [f"The last line of {name} is incomplete." for name in LOG_FILES if is_torn(folder / name)]
+    if not has_finished:
+        notes.append("The run did not finish. The report shows what was recorded.")
+    return notes
+
+
+def _read_experiment(path: Path) -> StoredExperiment:
+    try:
+        return msgspec.convert(tomli.loads(path.read_text(encoding="utf-8")), StoredExperiment)
+    except FileNotFoundError:
+        return StoredExperiment()
+    except OSError as error:
+        raise cannot_read(path, error) from error
+    except (ValueError, RecursionError) as error:  # The errors of tomli and msgspec are ValueErrors.
+        raise BadInput(f"{path}: invalid run file: {error}") from error
+
+
+def _read_optional(path: Path, schema: type[T]) -> T | None:
+    content = read_json(path)
+    return None if content is None else validate_json(path, content, schema)

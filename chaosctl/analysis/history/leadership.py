@@ -1,0 +1,163 @@
+"""Which nodes considered themselves the leader, and when.
+
+A node leads from the event in which it says so until it steps down or its process ends. Each system has its own name
+for that event (`RunInfo.leader_event`). These are the nodes' own beliefs, so several nodes may lead at once.
+
+Such an event is a *claim*. If n1 claims at 1 s, n2 claims at 3 s, and n1 steps down at 4 s, then `leader_changes` gives
+the claims of {}, {n1}, {n1, n2} and {n2}. `terms_of` turns these into two terms, which overlap for a second.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from itertools import pairwise
+from operator import attrgetter
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.history.event_index import EventName
+from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.analysis.history.event_types.elections import LeaderClaim, LeaderSeen
+from chaosctl.analysis.history.event_types.runner import RunnerEvent
+from chaosctl.analysis.history.events import event_rows, node_events
+from chaosctl.analysis.history.phases import end_of_run_ns
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import END_OF_TIME
+from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.node.messages import RUNNER
+
+
+@dataclass
+class LeaderTerm:
+    """One node's time as the leader of one term."""
+
+    node: str
+    term: int
+    start_ns: int
+    end_ns: int
+    is_over: bool = False
+    """False if the node still led when the run ended."""
+
+
+class LeaderCount(NamedTuple):
+    """How many nodes led throughout an interval."""
+
+    start_ns: int
+    end_ns: int
+    leaders: int
+
+
+class LeaderChange(msgspec.Struct, frozen=True):
+    """The beliefs of all nodes from `time_ns` until the next change."""
+
+    time_ns: int
+    claims: dict[str, LeaderClaim | LeaderSeen]
+    """For each node that knows a leader, the event in which it said so."""
+
+    def leader_of(self, node: str) -> str | None:
+        """Return the leader according to this node, or None if it knows none."""
+        claim = self.claims.get(node)
+        if claim is None:
+            return None
+        return claim.leader if isinstance(claim, LeaderSeen) else node
+
+
+@cached_per_recording
+def terms_of(recording: Recording) -> list[LeaderTerm]:
+    """Return the terms of all leaders in order of their start; an empty list if the system has no leader."""
+    end_ns = end_of_run_ns(recording)
+    terms: list[LeaderTerm] = []
+    open_terms: dict[str, LeaderTerm] = {}
+    for before, after in pairwise(leader_changes(recording)):
+        # A claim that is gone ends a term, and a new claim begins one. A claim that stands is the same object in both.
+        for node, claim in before.claims.items():
+            if after.claims.get(node) is not claim:
+                open_terms[node].end_ns = after.time_ns
+                open_terms[node].is_over = True
+        for node, claim in after.claims.items():
+            if before.claims.get(node) is not claim:
+                open_terms[node] = LeaderTerm(node, claim.term, start_ns=claim.time, end_ns=end_ns)
+                terms.append(open_terms[node])
+    return terms
+
+
+@cached_per_recording
+def leader_changes(recording: Recording) -> list[LeaderChange]:
+    """Return every change of the set of leaders, in order. The first entry has no leader."""
+    return _track_claims(recording, with_followers=False)
+
+
+def view_changes(recording: Recording) -> list[LeaderChange]:
+    """Like `leader_changes`, but also with the nodes that follow a leader."""
+    return _track_claims(recording, with_followers=True)
+
+
+def leader_sets_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
+    """Return the successive sets of leaders in a closed interval, each leader with the event that made it one."""
+    changes = leader_changes(recording)
+    earlier = [change for change in changes if change.time_ns <= start_ns]
+    at_start = earlier[-1:]
+    within = [change for change in changes if start_ns < change.time_ns <= end_ns]
+    return [change.claims for change in at_start + within]
+
+
+def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
+    """Return until when a node is known to have led: the end of its term, or when it stopped answering for good.
+
+    chaosctl polls a real server for its role. It records LEADER_SILENT when a leader stops answering, and
+    LEADER_CONFIRMED when it answers as the leader again. A server that stays silent may have stepped down long ago.
+    """
+    until_ns = term.end_ns
+    for row in node_events(recording, LEADER_SILENT, LEADER_CONFIRMED):
+        if row.node == term.node and term.start_ns <= row.time < term.end_ns:
+            until_ns = row.time if row.event == LEADER_SILENT else term.end_ns
+    return until_ns
+
+
+def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:
+    """Return the highest term that includes this time; of equal terms, the one that started last."""
+    active_terms = [term for term in terms if term.start_ns <= time_ns <= term.end_ns]
+    return max(active_terms, key=attrgetter("term", "start_ns"), default=None)
+
+
+def leader_counts_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[LeaderCount]:
+    """Split an interval at every change of leaders, and count the leaders in each part."""
+    terms = [term for term in terms if term.start_ns <= end_ns and start_ns <= term.end_ns]
+    edges = {start_ns, end_ns}
+    for term in terms:
+        edges.update(time for time in (term.start_ns, term.end_ns) if start_ns < time < end_ns)
+    counts = []
+    for start, end in pairwise(sorted(edges)):
+        leaders = {term.node for term in terms if term.start_ns <= start and end <= term.end_ns}
+        counts.append(LeaderCount(start, end, len(leaders)))
+    return counts
+
+
+def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderChange]:
+    """Return the standing claims of all nodes after each change."""
+    info = recording.info
+    claim_types: dict[str, type[LeaderClaim | LeaderSeen]] = {}
+    if info.leader_event:
+        claim_types[info.leader_event] = LeaderClaim
+    if with_followers:
+        claim_types["leader_seen"] = LeaderSeen
+    names = [EventName(name) for name in (*claim_types, info.stepped_down_event) if name]
+    names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
+
+    changes = [LeaderChange(time_ns=-END_OF_TIME, claims={})]
+    # The runner may still read a claim from a process that has ended. Such a claim does not count.
+    ended_processes: set[tuple[str, int]] = set()  # As (node, number of restarts).
+    for row in event_rows(recording, names):
+        claims = changes[-1].claims
+        has_ended = row.role == RUNNER  # The node was killed, or it exited.
+        if has_ended:
+            ended_processes.add((row.node, RunnerEvent.from_row(row).incarnation))
+
+        is_claim = not has_ended and row.event in claim_types
+        if is_claim and (row.node, row.incarnation) not in ended_processes:
+            claim = claim_types[row.event].from_row(row)
+            changes.append(LeaderChange(row.time, claims | {row.node: claim}))
+        elif (has_ended or row.event == info.stepped_down_event) and row.node in claims:
+            other_claims = {node: claim for node, claim in claims.items() if node != row.node}
+            changes.append(LeaderChange(row.time, other_claims))
+    return changes

@@ -1,0 +1,201 @@
+"""The phases of a run and the sides of its partitions, from the times at which faults were really active.
+
+    fault active            ▓▓▓▓▓▓       ▓▓▓▓▓▓
+    phase          before   faults after faults after
+    all          |---------- duration -----------|  grace period
+
+Metrics are reported for each phase and side. `duration` is the time in which the experiment injects its faults. In the
+*grace period* after it, all faults have ended and the clients continue, so that the system can recover.
+
+A partition has sides if it splits the nodes into two or more groups. A side with more than half of the nodes is the
+majority, and every other side is a minority.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from itertools import pairwise
+from operator import attrgetter, itemgetter
+from typing import Final, Literal
+
+import msgspec
+
+from chaosctl.analysis.history.events import last_event_ns
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import FaultRow
+from chaosctl.analysis.history.spans import Span, merge_spans
+
+PhaseName = Literal["all", "before", "faults", "after"]
+ALL: Final = "all"
+BEFORE: Final = "before"
+FAULTS: Final = "faults"
+AFTER: Final = "after"
+
+SideName = Literal["majority", "minority"]
+MAJORITY: Final = "majority"
+MINORITY: Final = "minority"
+
+
+class FaultPeriod(msgspec.Struct, frozen=True):
+    """One application of a fault, until the fault or the run ended."""
+
+    row: FaultRow
+    start_ns: int
+    end_ns: int
+
+
+class Side(msgspec.Struct, frozen=True):
+    """One group of a partition, for as long as exactly these nodes could reach each other."""
+
+    nodes: frozenset[str]
+    is_majority: bool
+    start_ns: int
+    end_ns: int
+
+    @property
+    def name(self) -> SideName:
+        """What thresholds and reports call this side."""
+        return MAJORITY if self.is_majority else MINORITY
+
+
+class Phases(msgspec.Struct, frozen=True):
+    """Maps a time to its phase, and a node to its side of a partition."""
+
+    duration_ns: int
+    """End of the experiment's `duration`."""
+    end_ns: int
+    """End of the grace period."""
+    faults: tuple[FaultPeriod, ...]
+    fault_spans: tuple[Span, ...]
+    """When at least one fault was active, in order. A fault that takes no time has an empty span."""
+    sides: tuple[Side, ...]
+    """In the order of their start."""
+    sides_by_node: dict[str, list[Side]]
+    """The sides that a node was on, one after another."""
+    are_nodes_peers: bool
+    """False for an application. Its nodes are different services, so a majority of them means nothing."""
+
+    @classmethod
+    def of(cls, recording: Recording) -> "Phases":
+        """Return the phases of a recording. An incomplete recording ends with its last row."""
+        end_ns = end_of_run_ns(recording)
+        faults = fault_periods(recording, end_ns)
+        partitions = [fault for fault in faults if len(fault.row.groups) > 1]
+        sides = _sides_of(recording.info.nodes, partitions)
+        planned_duration_ns = recording.info.load_end_ns or end_ns
+        return cls(
+            duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
+            end_ns=end_ns,
+            faults=tuple(faults),
+            fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
+            sides=tuple(sides),
+            sides_by_node={node: [side for side in sides if node in side.nodes] for node in recording.info.nodes},
+            are_nodes_peers=recording.info.workload != "application",
+        )
+
+    @property
+    def faults_start_ns(self) -> int | None:
+        """When the first fault started; None without faults."""
+        return self.fault_spans[0][0] if self.fault_spans else None
+
+    @property
+    def faults_end_ns(self) -> int | None:
+        """When the last fault ended; None without faults."""
+        return self.fault_spans[-1][1] if self.fault_spans else None
+
+    def phase_at(self, time_ns: int) -> PhaseName:
+        """Return the phase that a time lies in. A run without faults is "before" throughout."""
+        started_count = bisect_right(self.fault_spans, time_ns, key=itemgetter(0))
+        if not started_count:
+            return BEFORE
+        _, fault_end_ns = self.fault_spans[started_count - 1]
+        return FAULTS if time_ns < fault_end_ns else AFTER
+
+    def spans(self, phase: str) -> list[Span]:
+        """Return the times of a phase in order; none if the run has no such phase."""
+        # Each time without faults ends with the start of the next fault, and the last one with the run.
+        calm_ends_ns = [start_ns for start_ns, _ in self.fault_spans] + [self.end_ns]
+        fault_ends_ns = [end_ns for _, end_ns in self.fault_spans]
+        spans_by_phase = {
+            ALL: [(0, self.duration_ns)],
+            BEFORE: [(0, calm_ends_ns[0])],
+            FAULTS: list(self.fault_spans),
+            AFTER: list(zip(fault_ends_ns, calm_ends_ns[1:], strict=True)),
+        }
+        return [(start_ns, end_ns) for start_ns, end_ns in spans_by_phase[phase] if start_ns < end_ns]
+
+    @property
+    def named_sides(self) -> tuple[str, ...]:
+        """The sides that get metrics of their own: both majority and minority, or none.
+
+        If every side is a minority, as in a split of 2 and 2, the minority's metrics would cover all nodes anyway.
+        """
+        has_both = {side.name for side in self.sides} == {MAJORITY, MINORITY}
+        return (MAJORITY, MINORITY) if has_both and self.are_nodes_peers else ()
+
+    def side_at(self, node: str, time_ns: int) -> SideName | None:
+        """Return the side of a node, or None if no partition had sides at that time."""
+        sides = self.sides_by_node.get(node, [])
+        started_count = bisect_right(sides, time_ns, key=attrgetter("start_ns"))
+        if not started_count:
+            return None
+        latest = sides[started_count - 1]
+        return latest.name if time_ns < latest.end_ns else None
+
+
+def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
+    """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
+    healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
+    periods = []
+    for row in recording.faults:
+        if row.phase == "applied":
+            until_ns = healed_ns.get(row.occurrence, end_ns)
+            periods.append(FaultPeriod(row, start_ns=row.time, end_ns=max(row.time, until_ns)))
+    return periods
+
+
+def end_of_run_ns(recording: Recording) -> int:
+    """Return when the grace period ended (ns), or the time of the last row if the recording is incomplete."""
+    planned_ns = recording.info.end_ns
+    if recording.complete and planned_ns > 0:
+        return planned_ns
+
+    last_ns = last_event_ns(recording)
+    for rows in (recording.operations, recording.faults):
+        if rows:
+            last_ns = max(last_ns, rows[-1].time)
+    return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
+
+
+def _sides_of(nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> list[Side]:
+    """Return the sides in order of time.
+
+    While several partitions are active, a side is a group that none of them splits. For example, `a b | c d` and
+    `a | b c d` together give the sides `a`, `b` and `c d`.
+    """
+    edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
+    partitions_by_span: defaultdict[Span, list[FaultPeriod]] = defaultdict(list)
+    for fault in partitions:
+        own_edges = edges[bisect_left(edges, fault.start_ns) : bisect_right(edges, fault.end_ns)]
+        for span in pairwise(own_edges):
+            partitions_by_span[span].append(fault)
+
+    spans_by_group: dict[frozenset[str], list[Span]] = {}
+    for span, active_partitions in partitions_by_span.items():
+        for node in nodes:
+            group = _reachable_nodes(node, nodes, active_partitions)
+            spans_by_group.setdefault(group, []).append(span)
+
+    sides = []
+    for group, group_spans in spans_by_group.items():
+        is_majority = 2 * len(group) > len(nodes)
+        sides += [Side(group, is_majority, start_ns, end_ns) for start_ns, end_ns in merge_spans(group_spans)]
+    return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
+
+
+def _reachable_nodes(node: str, nodes: tuple[str, ...], partitions: list[FaultPeriod]) -> frozenset[str]:
+    """Return the nodes that are in one group with this one in every partition."""
+    reachable = frozenset(nodes)
+    for partition in partitions:
+        own_group = next((group for group in partition.row.groups if node in group), [node])
+        reachable = reachable.intersection(own_group)
+    return reachable

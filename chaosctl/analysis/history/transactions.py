@@ -1,0 +1,204 @@
+"""Reconstructs distributed transactions from the events of their coordinators and participants.
+
+A *branch* is one participant's part of a transaction, as in X/Open XA. Whether it committed is taken from the
+participant's own durable events, never from the coordinator's decision.
+
+A `gid` is the global ID of a transaction. A branch is *in doubt* from its prepare until it commits or aborts.
+
+`settled_by_ns` says which transactions must be finished when the run ends, and which may still be under way.
+"""
+
+from collections import Counter
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.history.event_types.transactions import (
+    Aborted,
+    Began,
+    Committed,
+    Decided,
+    Effects,
+    EmptyRollback,
+    Ended,
+    Prepared,
+    ReadOnly,
+    TransactionEvent,
+    VotedNo,
+)
+from chaosctl.analysis.history.events import E, events_of, group_by_node
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.support.units import NS_PER_S
+
+
+class Doubt(NamedTuple):
+    """The events between which a branch was in doubt."""
+
+    prepare: Prepared
+    outcome: Committed | Aborted | None
+    """None if the doubt lasted until the end of the run."""
+
+
+class Branch(msgspec.Struct):
+    """One participant's votes, commits and aborts of a transaction, in the order of emission."""
+
+    node: str
+    events: list[TransactionEvent] = []
+
+    def events_of_type(self, event_type: type[E]) -> list[E]:
+        """Return the events of one type."""
+        return [event for event in self.events if isinstance(event, event_type)]
+
+    @property
+    def last_event(self) -> TransactionEvent:
+        return self.events[-1]
+
+    @property
+    def effects(self) -> Effects | None:
+        """The changes to the accounts; None if the branch never prepared.
+
+        A branch may prepare several times. The last prepare before its commit counts, because that one was committed.
+        """
+        effects = None
+        for event in self.events:
+            if isinstance(event, Prepared):
+                effects = event.effects
+            elif isinstance(event, Committed) and effects is not None:
+                break
+        return effects
+
+    @property
+    def doubt(self) -> Doubt | None:
+        """The first prepare and the outcome that followed it, if any; None if the branch never prepared."""
+        prepare = None
+        for event in self.events:
+            if prepare is None and isinstance(event, Prepared):
+                prepare = event
+            elif prepare is not None and isinstance(event, Committed | Aborted):
+                return Doubt(prepare, outcome=event)
+        return None if prepare is None else Doubt(prepare, outcome=None)
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the branch was still prepared at the end of the run."""
+        return isinstance(self.last_event, Prepared)
+
+
+class Transaction(msgspec.Struct):
+    """A transaction across all nodes. A participant that emitted no event has no branch."""
+
+    gid: str
+    participants: set[str] = set()
+    branches: dict[str, Branch] = {}
+    decisions: list[Decided] = []
+
+    def events_of_type(self, event_type: type[E]) -> list[E]:
+        """Return the events of one type from all branches."""
+        return [event for branch in self.branches.values() for event in branch.events if isinstance(event, event_type)]
+
+    @property
+    def is_committed(self) -> bool:
+        """Whether every participant has committed."""
+        committed_nodes = {commit.node for commit in self.events_of_type(Committed)}
+        return bool(self.participants) and self.participants <= committed_nodes
+
+    @property
+    def effects(self) -> Effects | None:
+        """The sum of all branches' changes; None if those of a committed branch are unknown."""
+        total: Counter[str] = Counter()
+        for branch in self.branches.values():
+            effects = branch.effects
+            if effects is None and branch.events_of_type(Committed):
+                return None
+            total.update(effects)
+        return dict(total)
+
+    def is_decided_by(self, time_ns: int) -> bool:
+        """Return whether a node had committed, or decided to commit, by this time."""
+        commit_decisions = [event for event in self.decisions if event.decision == "commit"]
+        return any(event.time <= time_ns for event in (*self.events_of_type(Committed), *commit_decisions))
+
+    def is_under_way(self, cutoff_ns: int) -> bool:
+        """Return whether it is unfinished, but not yet overdue: it was active after the cutoff.
+
+        A transaction that was already decided by the cutoff gets no more time. See `settled_by_ns`.
+        """
+        all_events = (*self.decisions, *self.events_of_type(TransactionEvent))
+        is_active = any(event.time > cutoff_ns for event in all_events)
+        is_finished = self.is_committed or bool(self.events_of_type(Aborted))
+        return is_active and not is_finished and not self.is_decided_by(cutoff_ns)
+
+
+@cached_per_recording
+def transactions_of(recording: Recording) -> dict[str, Transaction]:
+    """Return all transactions by their `gid`."""
+    transactions: dict[str, Transaction] = {}
+    coordinator_events: list[Began | Decided] = events_of(recording, Began, Decided)
+    for event in coordinator_events:
+        transaction = transactions.setdefault(event.gid, Transaction(event.gid))
+        transaction.participants.update(event.participants)
+        if isinstance(event, Decided):
+            transaction.decisions.append(event)
+
+    participant_events = events_of(recording, ReadOnly, Prepared, VotedNo, Committed, Aborted)
+    for node, events in group_by_node(participant_events).items():
+        _add_branches(transactions, node, events)
+    return transactions
+
+
+def branches_of(recording: Recording) -> list[Branch]:
+    """Return the branches of all transactions."""
+    return [branch for transaction in transactions_of(recording).values() for branch in transaction.branches.values()]
+
+
+@cached_per_recording
+def settled_by_ns(recording: Recording) -> int:
+    """Return the cutoff time: work from before it must be finished when the run ends, and later work need not be.
+
+    Clients keep sending during the grace period, the time without faults at the end of a run. So their last
+    transactions are always unfinished, and that is no bug. Normally the cutoff is the start of the grace period.
+
+    If the grace period is shorter than an operation's timeout, the cutoff moves back to one timeout before the end.
+    But it does not move back past one timeout after the end of a fault. Otherwise a short grace period would hide
+    the very transactions that the fault has hit.
+
+    For example, take a grace period from 10 s to 10.2 s, and a timeout of 1 s. The cutoff is 9.2 s without faults,
+    9.5 s if a fault ended at 8.5 s, and 10 s if one ended at 9 s or later.
+    """
+    info = recording.info
+    timeout_ns = round(info.timeout * NS_PER_S)
+    grace_start_ns = info.load_end_ns
+    recovered_ns = [row.time + timeout_ns for row in recording.faults if row.phase == "healed"]
+    cutoff_ns = max([info.end_ns - timeout_ns, *recovered_ns])
+    return min(cutoff_ns, grace_start_ns)
+
+
+def transfer_id_of(gid: str) -> str:
+    """Return the transfer that a transaction belongs to.
+
+    The transfer "c1-1" has the transaction "c1-1", and may have a compensation "c1-1/back" or a repair "c1-1/missing".
+    """
+    return gid.partition("/")[0]
+
+
+def last_activity_ns(recording: Recording) -> dict[str, int]:
+    """Return when a node last worked on each transfer. This tells a slow transfer from one that is stuck."""
+    steps = events_of(recording, Began, Decided, Prepared, VotedNo, Committed, Aborted, EmptyRollback, Ended)
+    return {transfer_id_of(step.gid): step.time for step in steps}
+
+
+def _add_branches(transactions: dict[str, Transaction], node: str, events: list[TransactionEvent]) -> None:
+    """Add one participant's events, in the order of emission, to its branch of each transaction."""
+    read_only_gids: set[str] = set()
+    for event in events:
+        transaction = transactions.setdefault(event.gid, Transaction(event.gid))
+        if isinstance(event, ReadOnly):
+            read_only_gids.add(event.gid)
+            continue
+        if isinstance(event, VotedNo) and event.gid in read_only_gids:
+            # The node had voted read-only and left. It then refused a late copy of the prepare, which is no new vote.
+            continue
+        if not isinstance(event, VotedNo):
+            transaction.participants.add(node)
+        branch = transaction.branches.setdefault(node, Branch(node))
+        branch.events.append(event)

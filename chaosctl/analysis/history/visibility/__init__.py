@@ -1,0 +1,47 @@
+"""Which acknowledged writes each read missed, and which writes are lost, from the clients' history.
+
+A read *misses* a write if the write was acknowledged before the read began, and the answer shows neither the write nor
+anything that may have replaced it. "Before" is the order of the history's rows, so concurrent operations never miss
+each other. A missed write may only be late. So at the end of a run, after the faults, clients read the data once more.
+A write is *lost* if such a *final read* misses it. `losses` has the exact rules.
+
+Metrics call `visibility_of`. Each data type has one function that says what its reads miss.
+"""
+
+from collections.abc import Callable
+
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.visibility import counters, queues, registers, sets
+from chaosctl.analysis.history.visibility.accesses import Visibility
+from chaosctl.analysis.history.visibility.losses import unread_nodes
+
+COMPARE_BY_WORKLOAD: dict[str, Callable[[Recording], Visibility]] = {
+    "key-value": registers.compare_key_value,
+    "txn-rw-register": registers.compare_register_transactions,
+    "g-set": sets.compare_growing_set,
+    "broadcast": sets.compare_growing_set,
+    "set": sets.compare_sets,
+    "txn-list-append": sets.compare_list_transactions,
+    "account": sets.compare_account,
+    "shop": sets.compare_shop,
+    "tasks": sets.compare_tasks,
+    "g-counter": counters.compare_single_counter,
+    "pn-counter": counters.compare_single_counter,
+    "counter": counters.compare_keyed_counters,
+    "queue": queues.compare_queue,
+    "kafka": queues.compare_logs,
+}
+"""The workloads whose reads show writes, each with the function that compares them."""
+
+
+@cached_per_recording
+def visibility_of(recording: Recording) -> Visibility:
+    """Return what reads missed and what is lost. It is empty for a workload that is not in `COMPARE_BY_WORKLOAD`."""
+    if recording.info.workload not in COMPARE_BY_WORKLOAD:
+        return Visibility(writes=[], reads=[], lost=set())
+    compare = COMPARE_BY_WORKLOAD[recording.info.workload]
+    visibility = compare(recording)
+    # If the run was cut short or a node gave no final read, further writes may be lost without our knowing.
+    if not recording.complete or unread_nodes(recording):
+        visibility.is_exact = False
+    return visibility

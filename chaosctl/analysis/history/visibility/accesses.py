@@ -1,0 +1,158 @@
+"""Writes and reads in a form that all data types share. Their order is that of the rows in the history.
+
+Take a set whose client adds 1, gets a successful answer (the write is *acknowledged*), and then reads []. That gives a
+`Write` of 1, and a `Read` with this write in `missed`. A `Visibility` has all writes and reads of a run, and says which
+writes are lost for good. The functions below are the steps that several data types need to build one.
+"""
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass, field
+from typing import Any
+
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.events import json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME
+
+ONLY_KEY = ""
+"""The key in workloads that have a single object."""
+
+
+@dataclass(eq=False, slots=True)
+class Write:
+    """One change of one key. A transaction may have several."""
+
+    call: Call
+    key: str
+    value: Any
+    """What was written, made `hashable`. For a counter, the amount."""
+
+    @property
+    def invocation_index(self) -> int:
+        """Index of the invocation in the history."""
+        return self.call.invoked.index
+
+    @property
+    def ack_index(self) -> int:
+        """Index of the acknowledgement in the history, or END_OF_TIME if the write did not succeed."""
+        return self.call.last.index if self.call.outcome == "ok" else END_OF_TIME
+
+
+@dataclass(eq=False, slots=True)
+class Read:
+    """The values that one successful operation returned for one key, and the writes that it missed."""
+
+    call: Call
+    key: str
+    values: list[Any]
+    missed: list[Write] = field(default_factory=list)
+    """The writes that were acknowledged before the read began, and that its answer does not reflect."""
+    unmerged: list[Write] = field(default_factory=list)
+    """Earlier writes that are not lost, but that no returned value is or has replaced.
+
+    The answering replica had not received them yet, even if it returned a newer value. This is known only for stores
+    whose nodes report what each write replaced.
+    """
+    oldest_hidden: Write | None = None
+    """For a read that missed something: the oldest write that it may lack as well, although the answer cannot show it.
+
+    A sum does not say which increments it lacks, and a register does not show which older writes arrived. Metrics use
+    this write for an upper bound on how long a write stayed invisible.
+    """
+
+    @property
+    def invocation_index(self) -> int:
+        """Index of the invocation in the history."""
+        return self.call.invoked.index
+
+
+@dataclass
+class Visibility:
+    """Writes and reads of a run in order of invocation."""
+
+    writes: list[Write]
+    reads: list[Read]
+    lost: set[Write]
+    """The writes that the system took on and no longer has at the end of the run."""
+    is_exact: bool = True
+    """False if more writes may be lost than `lost` has."""
+
+
+# From operations to writes and reads.
+
+
+def split_transactions(recording: Recording, to_values: Callable[[Any], list[Any]]) -> tuple[list[Write], list[Read]]:
+    """Split transactions into writes and reads. `to_values` turns the result of a read into a list."""
+    writes = []
+    reads = []
+    for call in calls_of(recording, "txn"):
+        micro_ops = call.result or call.invoked.value  # Only a successful transaction has a result.
+        for f, key, value in micro_ops:
+            if f != "r":
+                writes.append(Write(call, str(key), hashable(value)))
+            elif call.outcome == "ok":
+                reads.append(Read(call, str(key), to_values(value)))
+    return writes, reads
+
+
+def keyed_writes(recording: Recording, f: str) -> list[Write]:
+    """Return the operations `f` that may have taken effect. Their values must be [key, value]."""
+    writes = []
+    for call in calls_of(recording, f):
+        if call.outcome != "fail":
+            key = call.invoked.value[0]
+            value = call.invoked.value[1]
+            writes.append(Write(call, str(key), hashable(value)))
+    return writes
+
+
+# Selecting writes by when they were acknowledged.
+
+
+def acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write]]:
+    """Return the acknowledged writes of each key, in order of acknowledgement."""
+    by_key: defaultdict[str, list[Write]] = defaultdict(list)
+    for write in sorted(writes, key=lambda write: write.ack_index):
+        if write.ack_index < END_OF_TIME:
+            by_key[write.key].append(write)
+    return by_key
+
+
+def acknowledged_before(writes: list[Write], call: Call) -> list[Write]:
+    """Return the writes acknowledged before a call began. `writes` must be in order of acknowledgement."""
+    return writes[: count_acknowledged_before(writes, call)]
+
+
+def count_acknowledged_before(writes: list[Write], call: Call) -> int:
+    """Count the writes acknowledged before a call began. `writes` must be in order of acknowledgement."""
+    return bisect_left(writes, call.invoked.index, key=lambda write: write.ack_index)
+
+
+def acknowledged_between(writes: list[Write], start_index: int, end_index: int) -> list[Write]:
+    """Return the writes acknowledged between two row indexes. `writes` must be in order of acknowledgement."""
+    start = bisect_left(writes, start_index, key=lambda write: write.ack_index)
+    stop = bisect_left(writes, end_index, key=lambda write: write.ack_index)
+    return writes[start:stop]
+
+
+# The form of values.
+
+
+def as_list(value: object) -> list[Any]:
+    """Return the elements of an answer. Anything but a list, such as null, has none."""
+    return value if isinstance(value, list) else []
+
+
+def hashable(value: Any) -> Hashable:
+    """Return a JSON value in a form that sets can hold. Unlike in Python, 1, 1.0 and true differ."""
+    return value if type(value) in (int, str) else json_key(value)
+
+
+def hashable_set(values: list[Any]) -> set[Hashable]:
+    """Return the set of these values, each made `hashable`."""
+    types = set(map(type, values))
+    if types <= {int, str}:  # The usual case needs no Python call per element, and reads of sets are long.
+        return set(values)
+    return {hashable(value) for value in values}

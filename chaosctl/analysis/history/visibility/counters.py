@@ -1,0 +1,129 @@
+"""What the reads of counters miss: enough increments to explain a sum that is too low or too high.
+
+Suppose that +2 and +3 were acknowledged before a read began, and +5 is concurrent with it. Then any sum from 5 to 10
+misses nothing. A read of 2 has a *gap* of 3, which the increment +3 explains.
+
+The same shortfall in a *final read*, at the end of the run, means that increments are lost. An increment may be
+negative, so a sum that is too high can miss one too.
+"""
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
+
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility.accesses import (
+    ONLY_KEY,
+    Read,
+    Visibility,
+    Write,
+    acknowledged_before,
+    acknowledged_by_key,
+    count_acknowledged_before,
+    keyed_writes,
+)
+
+
+def compare_single_counter(recording: Recording) -> Visibility:
+    """Compare the reads of a single counter with its `add` operations."""
+    adds = [call for call in calls_of(recording, "add") if call.outcome != "fail"]
+    writes = [Write(call, ONLY_KEY, call.invoked.value) for call in adds]
+    reads = [Read(call, ONLY_KEY, [call.result]) for call in successful_calls(recording, "read")]
+    return _compare_sums(recording, writes, reads)
+
+
+def compare_keyed_counters(recording: Recording) -> Visibility:
+    """Compare the reads of one counter per key, which return [key, sum], with its `increment` operations."""
+    reads = []
+    for call in successful_calls(recording, "read"):
+        key = call.result[0]
+        total = call.result[1] or 0  # A counter that was never incremented reads as null.
+        reads.append(Read(call, str(key), [total]))
+    return _compare_sums(recording, keyed_writes(recording, "increment"), reads)
+
+
+def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
+    """Fill in what each read missed. Amounts and sums that are not integers are ignored.
+
+    A final sum that lacks 5 may have lost one increment of 5, or five of 1. So the count of lost writes is not exact.
+    """
+    writes = [write for write in writes if isinstance(write.value, int)]
+    reads = [read for read in reads if isinstance(read.values[0], int)]
+    increments_by_key = {}
+    for key, acknowledged_writes in acknowledged_by_key(writes).items():
+        all_writes = [write for write in writes if write.key == key]
+        increments_by_key[key] = _Increments(all_writes, acknowledged_writes)
+
+    is_exact = True
+    for read in reads:
+        increments = increments_by_key.get(read.key)
+        if increments is None:
+            continue
+        initial = recording.info.initial_value(read.key) or 0
+        gap = increments.gap(read.call, read.values[0] - initial)
+        if not gap:
+            continue
+
+        read.missed = increments.guess_missed(read.call, gap)
+        if read.missed:
+            read.oldest_hidden = increments.acknowledged[0]  # The sum may lack any increment, even the very first.
+        if read.call.invoked.final:
+            is_exact = False
+
+    lost = {write for read in reads if read.call.invoked.final for write in read.missed}
+    return Visibility(writes, reads, lost, is_exact)
+
+
+class _Increments:
+    """The increments of one counter: all in order of invocation, and the acknowledged in order of acknowledgement."""
+
+    def __init__(self, invoked: list[Write], acknowledged: list[Write]) -> None:
+        self.acknowledged = acknowledged
+        self._invoked = invoked
+        self._acknowledged_totals = _RunningTotals(acknowledged)
+        self._invoked_totals = _RunningTotals(invoked)
+
+    def gap(self, read: Call, total: int) -> int:
+        """Return what must be added to a read's total to reach the nearest sum that misses nothing."""
+        # Increments acknowledged before the read must count. All that began before it ended may count.
+        required_count = count_acknowledged_before(self.acknowledged, read)
+        possible_count = bisect_left(self._invoked, read.last.index, key=lambda write: write.invocation_index)
+        # The lowest valid sum has only the required positive increments, but every possible negative one.
+        # For the highest it is the other way round.
+        lowest = self._acknowledged_totals.positive[required_count] + self._invoked_totals.negative[possible_count]
+        highest = self._acknowledged_totals.negative[required_count] + self._invoked_totals.positive[possible_count]
+        nearest_valid = min(max(total, lowest), highest)
+        return nearest_valid - total
+
+    def guess_missed(self, read: Call, gap: int) -> list[Write]:
+        """Return acknowledged increments that add up to at least the gap.
+
+        A sum does not say which increments it lacks, so we must guess. During the run we take the newest, which most
+        likely have not reached the node yet. For a final read we take the largest. That explains the gap with the
+        fewest increments, so the number of lost writes is a lower bound.
+        """
+        candidates = acknowledged_before(self.acknowledged, read)
+        if read.invoked.final:
+            candidates.sort(key=lambda write: abs(write.value))
+        return list(_take_until_filled(gap, reversed(candidates)))
+
+
+class _RunningTotals:
+    """`positive[n]` is the sum of the positive increments among the first n, and `negative[n]` that of the others."""
+
+    def __init__(self, writes: list[Write]) -> None:
+        self.positive: list[int] = list(accumulate((max(0, write.value) for write in writes), initial=0))
+        self.negative: list[int] = list(accumulate((min(0, write.value) for write in writes), initial=0))
+
+
+def _take_until_filled(gap: int, writes: Iterable[Write]) -> Iterator[Write]:
+    """Yield the first increments with the sign of `gap`, until they add up to it."""
+    remaining = abs(gap)
+    for write in writes:
+        if remaining <= 0:
+            return
+        has_same_sign = write.value * gap > 0
+        if has_same_sign:
+            remaining -= abs(write.value)
+            yield write

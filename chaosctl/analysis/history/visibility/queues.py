@@ -1,0 +1,110 @@
+"""Which messages the consumers of queues and logs miss, and which are lost.
+
+A read *misses* a message that was acknowledged before the read began, and that it should have returned. But a dequeue
+or a poll returns only some of the messages, so an absent one is not always missed. Only two answers can miss one:
+
+    enqueue a, ok                   dequeue finds the queue empty      misses a
+    send a, b at offsets 0, 1       poll from 0 returns only b         misses a
+"""
+
+from bisect import bisect_left
+from collections.abc import Hashable
+
+from chaosctl.analysis.history.calls import calls_of, successful_calls
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.visibility.accesses import (
+    ONLY_KEY,
+    Read,
+    Visibility,
+    Write,
+    acknowledged_before,
+    acknowledged_between,
+    acknowledged_by_key,
+    hashable,
+    hashable_set,
+    keyed_writes,
+)
+from chaosctl.analysis.history.visibility.losses import missed_by_final_reads
+
+
+def compare_queue(recording: Recording) -> Visibility:
+    """Compare the dequeues of a queue with its enqueues.
+
+    A dequeue that finds nothing misses the messages that were waiting during all of it. A message is lost if it was
+    waiting at the last such dequeue, and never came out.
+
+    A dequeue without an answer may have taken a message, and we do not know which. So two of them explain up to two
+    absent messages. If three are absent, all three count, because we cannot tell which of them were taken.
+    """
+    writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in successful_calls(recording, "enqueue")]
+    answers = successful_calls(recording, "dequeue")
+    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answers]
+    dequeues = _Dequeues(recording, reads)
+
+    acknowledged_writes = acknowledged_by_key(writes)[ONLY_KEY]
+    previous_index = BEFORE_FIRST_ROW
+    waiting: list[Write] = []  # The messages in the queue when the latest empty read began.
+    empty_reads = [read for read in reads if not read.values]
+    for read in empty_reads:
+        new_writes = acknowledged_between(acknowledged_writes, previous_index, read.invocation_index)
+        waiting = dequeues.not_taken_by(read.invocation_index, waiting + new_writes)
+        previous_index = read.invocation_index
+
+        waiting_throughout = dequeues.not_taken_by(read.call.last.index, waiting)
+        if len(waiting_throughout) > dequeues.unanswered_before(read.call.last.index):
+            read.missed = waiting_throughout
+
+    never_dequeued = {write for write in writes if not dequeues.has_returned(write)}
+    absent = never_dequeued.intersection(waiting)
+    lost = absent if len(absent) > dequeues.unanswered_count else set()
+    # Any other message that never came out may be lost too, or may still be in the queue.
+    return Visibility(writes, reads, lost, is_exact=lost == never_dequeued)
+
+
+class _Dequeues:
+    """When each message left a queue. All indexes are those of rows in the history."""
+
+    def __init__(self, recording: Recording, reads: list[Read]) -> None:
+        self._first_index_by_message: dict[Hashable, int] = {}
+        for read in reads:
+            for message in read.values:
+                self._first_index_by_message.setdefault(hashable(message), read.invocation_index)
+        unanswered = [call for call in calls_of(recording, "dequeue") if call.outcome == "info"]
+        self._unanswered_indexes = [call.invoked.index for call in unanswered]
+        self.unanswered_count = len(unanswered)
+
+    def has_returned(self, write: Write) -> bool:
+        return write.value in self._first_index_by_message
+
+    def not_taken_by(self, index: int, writes: list[Write]) -> list[Write]:
+        """Return the messages that no dequeue had begun to take by this row."""
+        return [write for write in writes if self._first_index_by_message.get(write.value, END_OF_TIME) > index]
+
+    def unanswered_before(self, index: int) -> int:
+        """Count the dequeues that began before this row and got no answer."""
+        return bisect_left(self._unanswered_indexes, index)
+
+
+def compare_logs(recording: Recording) -> Visibility:
+    """Compare the polls of Kafka-style logs with their sends.
+
+    A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
+    the messages that it skips, or all from its offset on if it returns none.
+    """
+    writes = keyed_writes(recording, "send")
+    writes_by_key = acknowledged_by_key(writes)
+    offsets = {write: write.call.result for write in writes}  # The answer to a send is the message's offset.
+
+    reads = []
+    for call in successful_calls(recording, "poll"):
+        for key, first_offset in call.invoked.value.items():
+            log = call.result.get(key, [])
+            last_offset = max((offset for offset, _ in log), default=END_OF_TIME)
+            read = Read(call, key, [message for _, message in log])
+            returned_values = hashable_set(read.values)
+            for write in acknowledged_before(writes_by_key[key], call):
+                if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
+                    read.missed.append(write)
+            reads.append(read)
+    return Visibility(writes, reads, missed_by_final_reads(reads))

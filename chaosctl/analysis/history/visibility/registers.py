@@ -1,0 +1,162 @@
+"""What the reads of registers miss.
+
+A read of a register misses a write if it returns a value that this write has overwritten:
+
+    write 1, ok     write 2, ok     read returns 1      misses the write of 2
+
+A write is *lost* if a final read, at the end of the run, still misses it. But clients cannot see most losses: if the
+store loses 1 and a client then writes 2, all later reads are correct. So the lost writes that reads show are a lower
+bound. Some nodes report in events which values they replaced or discarded, and these reports reveal the rest.
+
+A store such as Dynamo keeps concurrent writes side by side as *siblings*, so a read may return several values.
+"""
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.storage import Replaced
+from chaosctl.analysis.history.events import events_of, json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.registers import (
+    KeyValue,
+    discarded_writes,
+    final_values,
+    is_key_value_pair,
+    siblings_of,
+    surviving_writes,
+)
+from chaosctl.analysis.history.visibility.accesses import (
+    Read,
+    Visibility,
+    Write,
+    acknowledged_between,
+    acknowledged_by_key,
+    count_acknowledged_before,
+    hashable,
+    hashable_set,
+    split_transactions,
+)
+from chaosctl.analysis.history.visibility.losses import missed_by_final_reads, rolled_back_writes, vanished_writes
+
+
+def compare_key_value(recording: Recording) -> Visibility:
+    """Compare the reads of a key-value store with its `write` and `cas` operations."""
+    writes = []
+    reads = []
+    for call in calls_of(recording):
+        if call.invoked.f in ("write", "cas"):
+            key, value = call.invoked.value
+            new_value = value[1] if call.invoked.f == "cas" else value  # A cas has [old, new].
+            writes.append(Write(call, str(key), hashable(new_value)))
+        elif is_key_value_pair(call.result):
+            key, answer = call.result
+            reads.append(Read(call, str(key), siblings_of(answer)))
+    return _with_reported_losses(recording, _compare_values(recording, writes, reads))
+
+
+def compare_register_transactions(recording: Recording) -> Visibility:
+    """Compare the reads within transactions with their writes."""
+    writes, reads = split_transactions(recording, siblings_of)
+    return _compare_values(recording, writes, reads)
+
+
+def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
+    """Fill in what each read missed, and find the lost writes."""
+    _fill_in_missed(writes, reads)
+
+    # A write has vanished if reads missed it and no later read returned it. One that we cannot prove lost may have been
+    # lost or overwritten, so the count is then not exact.
+    vanished = vanished_writes(reads)
+    lost = missed_by_final_reads(reads) | rolled_back_writes(recording, vanished, reads)
+    return Visibility(writes, reads, lost, is_exact=vanished.keys() <= lost)
+
+
+def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
+    """Give each read the writes that began after its value was acknowledged, and ended before the read began.
+
+    If a read returns siblings, the one that was acknowledged last counts. The initial value counts as acknowledged
+    before the first row. A write without an answer may take effect at any time, so a read of its value misses nothing.
+    """
+    ack_indexes = {(write.key, write.value): write.ack_index for write in writes}
+    writes_by_key = acknowledged_by_key(writes)
+    for read in reads:
+        returned_values = hashable_set(read.values)
+        returned_indexes = [ack_indexes.get((read.key, value), BEFORE_FIRST_ROW) for value in returned_values]
+        newest_ack_index = max(returned_indexes, default=BEFORE_FIRST_ROW)
+
+        key_writes = writes_by_key[read.key]
+        later_writes = acknowledged_between(key_writes, newest_ack_index, read.invocation_index)
+        read.missed = [write for write in later_writes if write.invocation_index > newest_ack_index]
+        if read.missed:
+            read.oldest_hidden = next((write for write in key_writes if write.value not in returned_values), None)
+
+
+def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visibility:
+    """Refine what clients saw with the values that the nodes report as replaced or discarded."""
+    writes = visibility.writes
+    reads = visibility.reads
+    values_at_end = final_values(recording)
+    # Only an acknowledged write can be lost, and only a final read of its key can show that.
+    checkable_writes = [write for write in writes if write.ack_index < END_OF_TIME and write.key in values_at_end]
+
+    replacements = events_of(recording, Replaced)
+    if replacements:
+        # A write survived if a final value is its value or replaced it, directly or not. All other writes are lost.
+        survivors = surviving_writes(values_at_end, replacements)
+        lost = {write for write in checkable_writes if _as_key_value(write) not in survivors}
+        _fill_in_unmerged([write for write in checkable_writes if write not in lost], reads, replacements)
+        return Visibility(writes, reads, lost, is_exact=missed_by_final_reads(reads) <= lost)
+
+    # A discarded write is lost, unless a final read shows that another node still has it.
+    discarded = discarded_writes(recording) - surviving_writes(values_at_end, replacements=[])
+    if discarded:
+        lost = {write for write in checkable_writes if _as_key_value(write) in discarded}
+        return Visibility(writes, reads, visibility.lost | lost)
+    return visibility
+
+
+def _as_key_value(write: Write) -> KeyValue:
+    """Return a write as its key and its value in JSON, the form in which we compare it with the nodes' reports."""
+    # `hashable` has left integers and strings as they are, and has already encoded every other value as bytes.
+    value = write.value if isinstance(write.value, bytes) else json_key(write.value)
+    return write.key, value
+
+
+def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list[Replaced]) -> None:
+    """Give each read the earlier writes from which none of its values descends.
+
+    A value descends from the values that it replaced, and from their ancestors. A value can have thousands of
+    ancestors, so sets of writes are bit masks: bit i stands for the i-th acknowledged write of a key.
+    """
+    for key, key_writes in acknowledged_by_key(writes).items():
+        ancestors = _ancestor_masks(key_writes, [event for event in replacements if str(event.key) == key])
+        for read in reads:
+            if read.key != key:
+                continue
+            read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
+            earlier_count = count_acknowledged_before(key_writes, read.call)
+            absent_mask = (1 << earlier_count) - 1  # At first, all earlier writes.
+            for value in hashable_set(read.values):
+                absent_mask &= ~ancestors[value]
+            read.unmerged += [key_writes[bit] for bit in _positions_of_ones(absent_mask)]
+
+
+def _ancestor_masks(key_writes: list[Write], replacements: list[Replaced]) -> defaultdict[Hashable, int]:
+    """Return for each value of one key the mask of its own write and of those that it descends from."""
+    masks: defaultdict[Hashable, int] = defaultdict(int)
+    for bit, write in enumerate(key_writes):
+        masks[write.value] = 1 << bit
+    for event in replacements:
+        for parent in hashable_set(event.values):
+            masks[hashable(event.value)] |= masks[parent]
+    return masks
+
+
+def _positions_of_ones(mask: int) -> Iterator[int]:
+    """Yield the positions of the bits in a mask, highest first."""
+    while mask:
+        highest = mask.bit_length() - 1
+        yield highest
+        mask ^= 1 << highest

@@ -1,0 +1,190 @@
+"""Which writes the reads of collections miss: sets, lists, an account's entries, a shop's orders, and finished tasks.
+
+A read *misses* a write that was acknowledged before the read began and that its answer does not show. These reads
+return all elements, so they show exactly which writes they lack:
+
+    add 1, ok     add 2, ok     read returns [2]      misses the add of 1
+
+A write is *lost* if a *final read* misses it, one of those that clients send at the end of the run. `_compare_elements`
+has this common rule. Each public function adapts it to the operations of one workload.
+"""
+
+from bisect import bisect_right
+from itertools import accumulate
+
+from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.event_types.business import TaskAccepted
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import BEFORE_FIRST_ROW, END_OF_TIME
+from chaosctl.analysis.history.visibility.accesses import (
+    ONLY_KEY,
+    Read,
+    Visibility,
+    Write,
+    acknowledged_before,
+    acknowledged_by_key,
+    as_list,
+    count_acknowledged_before,
+    hashable,
+    hashable_set,
+    keyed_writes,
+    split_transactions,
+)
+from chaosctl.analysis.history.visibility.losses import (
+    missed_by_final_reads,
+    rolled_back_writes,
+    unread_nodes,
+    vanished_writes,
+)
+
+
+def compare_growing_set(recording: Recording) -> Visibility:
+    """Compare the reads of a grow-only set, or of a broadcast, with the added elements.
+
+    Only an acknowledged element can be lost. If a read showed an unacknowledged one that later vanishes, the system
+    has broken no promise to the writer.
+    """
+    adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
+    writes = [Write(call, ONLY_KEY, hashable(call.invoked.value)) for call in adds]
+    reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in successful_calls(recording, "read")]
+    visibility = _compare_elements(writes, reads)
+
+    # A node that answered no final read may still have the elements that it acknowledged, so these are not lost.
+    silent_nodes = unread_nodes(recording)
+    visibility.lost = {write for write in visibility.lost if write.call.last.node not in silent_nodes}
+    return visibility
+
+
+def compare_sets(recording: Recording) -> Visibility:
+    """Compare the reads of one set per key with its `add` and `remove` operations.
+
+    A read misses an add if it lacks the element and no client has asked to remove it. It misses a removal if it still
+    has the element and no client added that again.
+    """
+    adds = keyed_writes(recording, "add")
+    removals = keyed_writes(recording, "remove")
+    reads = [Read(call, str(call.result[0]), as_list(call.result[1])) for call in successful_calls(recording, "read")]
+    adds_by_key = acknowledged_by_key(adds)
+    removals_by_key = acknowledged_by_key(_never_added_again(removals, adds))
+    first_removal_index = {(write.key, write.value): write.invocation_index for write in reversed(removals)}
+
+    for read in reads:
+        returned_values = hashable_set(read.values)
+        for add in acknowledged_before(adds_by_key[read.key], read.call):
+            if add.value in returned_values:
+                continue
+            # A removal that began before the read ended may have taken effect, and so explains the absent element.
+            if first_removal_index.get((add.key, add.value), END_OF_TIME) > read.call.last.index:
+                read.missed.append(add)
+        for removal in acknowledged_before(removals_by_key[read.key], read.call):
+            if removal.value in returned_values:
+                read.missed.append(removal)
+
+    lost = {write for read in reads if read.call.invoked.final for write in read.missed}
+    return Visibility(sorted(adds + removals, key=lambda write: write.invocation_index), reads, lost)
+
+
+def compare_list_transactions(recording: Recording) -> Visibility:
+    """Compare the lists that transactions read with their appends.
+
+    The workload moves on to new keys, and the old ones get no final read. For those we look at the appends that have
+    *vanished*: reads missed them, and no later read returned them. Such an append is lost if the last read that missed
+    it has an element that was appended after it. It is also lost if a crash removed it from every node.
+    """
+    appends, reads = split_transactions(recording, as_list)
+    visibility = _compare_elements(appends, reads)
+
+    append_index = {(write.key, write.value): write.invocation_index for write in appends}
+    vanished = vanished_writes(reads)
+    for write, missing_reads in vanished.items():
+        latest_list = hashable_set(missing_reads[-1].values)
+        has_later_append = any(
+            append_index.get((write.key, value), BEFORE_FIRST_ROW) > write.ack_index for value in latest_list
+        )
+        if has_later_append:
+            visibility.lost.add(write)
+    visibility.lost |= rolled_back_writes(recording, vanished, reads)
+    visibility.is_exact = vanished.keys() <= visibility.lost
+    return visibility
+
+
+def compare_account(recording: Recording) -> Visibility:
+    """Compare the statements and balances of an account with its entries: deposits and withdrawals."""
+    entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
+    writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
+    statements = [_read_of_rows(call) for call in successful_calls(recording, "statement")]
+    visibility = _compare_elements(writes, statements)
+
+    visibility.reads += _balance_reads(recording, acknowledged_by_key(writes)[ONLY_KEY])
+    visibility.reads.sort(key=lambda read: read.invocation_index)
+    return visibility
+
+
+def compare_shop(recording: Recording) -> Visibility:
+    """Compare the `books` of a shop, an operation that lists the recorded orders, with the acknowledged orders."""
+    writes = [Write(call, ONLY_KEY, call.result["number"]) for call in successful_calls(recording, "order")]
+    books = [_read_of_rows(call) for call in successful_calls(recording, "books")]
+    return _compare_elements(writes, books)
+
+
+def compare_tasks(recording: Recording) -> Visibility:
+    """Compare the finished tasks that audits list with the submitted ones.
+
+    An `audit` is the read of this workload. A client may time out although the leader has accepted its task, which the
+    leader reports in an event. Such a task must be finished too, so it is lost if a final audit lacks it.
+    """
+    writes = [Write(call, ONLY_KEY, str(call.invoked.value)) for call in calls_of(recording, "task")]
+    audits = [Read(call, ONLY_KEY, list(call.result)) for call in successful_calls(recording, "audit")]
+    visibility = _compare_elements(writes, audits)
+
+    accepted_tasks = {str(event.task) for event in events_of(recording, TaskAccepted)}
+    for audit in successful_calls(recording, "audit", final=True):
+        visibility.lost.update(
+            write for write in writes if write.value in accepted_tasks and write.value not in audit.result
+        )
+    return visibility
+
+
+def _never_added_again(removals: list[Write], adds: list[Write]) -> list[Write]:
+    last_add_index = {(add.key, add.value): add.invocation_index for add in adds}
+    return [
+        removal
+        for removal in removals
+        if last_add_index.get((removal.key, removal.value), BEFORE_FIRST_ROW) < removal.invocation_index
+    ]
+
+
+def _balance_reads(recording: Recording, acknowledged_writes: list[Write]) -> list[Read]:
+    """Return the reads of an account's balance, with the entries that they missed.
+
+    The answer to an entry gives its `place`, its line in the statement. A balance gives the place up to which it has
+    counted. So a balance at place 7 misses an entry at place 8 that was acknowledged before it was requested.
+    """
+    places = {write: write.call.result["place"] for write in acknowledged_writes}
+    # Places need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.
+    highest_places = list(accumulate(places.values(), max))
+
+    reads = []
+    for call in successful_calls(recording, "balance"):
+        place = call.result["place"]
+        start = bisect_right(highest_places, place)  # No write before this one has a later place.
+        earlier_writes = acknowledged_writes[start : count_acknowledged_before(acknowledged_writes, call)]
+        missed = [write for write in earlier_writes if places[write] > place]
+        reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
+    return reads
+
+
+def _read_of_rows(call: Call) -> Read:
+    """Return the read of a statement or of the books. Each row starts with the number of its entry or order."""
+    return Read(call, ONLY_KEY, [row[0] for row in call.result])
+
+
+def _compare_elements(writes: list[Write], reads: list[Read]) -> Visibility:
+    """Fill in what each read missed: every acknowledged element that it does not return."""
+    by_key = acknowledged_by_key(writes)
+    for read in reads:
+        returned_values = hashable_set(read.values)
+        earlier_writes = acknowledged_before(by_key[read.key], read.call)
+        read.missed = [write for write in earlier_writes if write.value not in returned_values]
+    return Visibility(writes, reads, missed_by_final_reads(reads))

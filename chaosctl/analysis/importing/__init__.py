@@ -1,0 +1,1 @@
+"""Reads the histories of other tools, such as Jepsen, into recordings."""

@@ -1,0 +1,286 @@
+"""The data types that `chaosctl check --model` knows, and how to detect one from the operations of a history.
+
+A history of `enqueue` and `dequeue` is a "queue". But the names of operations are not always enough: "list-append" and
+"rw-register" both have only `txn`. So each entry of DATA_TYPES, at the end of this file, also tests the values.
+
+Messages for the user say "model" for a data type, as the option does.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from chaosctl.analysis.checks import QUEUE_CHECKS, SESSION_CHECKS
+from chaosctl.analysis.checks.consistency.model_choice import fits_model
+from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.checks.isolation.anomalies import LEVELS
+from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
+from chaosctl.analysis.checks.linearizability.lock_owners import has_named_owners
+from chaosctl.analysis.checks.linearizability.models import (
+    MODELS,
+    KeyValue,
+    Model,
+    MultiRegister,
+    Mutex,
+    OwnerAwareMutex,
+    ReentrantMutex,
+    Register,
+)
+from chaosctl.analysis.history.calls import Call
+from chaosctl.support.errors import BadInput
+
+MAX_SUGGESTED_TYPES = 3
+
+BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
+
+LOCK_CHECKS = ("linearizable", "sequential")
+
+TRANSACTION_TYPES = ("list-append", "rw-register", "long-fork")
+"""The data types that are checked for isolation levels."""
+
+OBJECT_MODELS: dict[str, type[Model]] = {
+    **MODELS,
+    "owner-aware-mutex": OwnerAwareMutex,
+    "reentrant-mutex": ReentrantMutex,
+}
+"""The data types that have a `Model`, which says how one object behaves if operations come one at a time.
+
+The two added mutexes expect a history prepared by `with_owners`.
+"""
+
+FALLBACK_CHECKS = {"set": "set-full", "counter": "counter-sums", "long-fork": "long-fork"}
+"""A weaker check to add if the default does not pass: the system may promise less, or the search may give up."""
+
+EXPECTED_VALUES = {
+    **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
+    "list-append": 'a list of ["r" or "append", key, value] as value',
+    **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
+    **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
+    **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
+    "counter": "whole numbers",
+    "kv": "text",
+    "bank": "transfer {from, to, amount} and read {account: balance}",
+    "kafka": "Maelstrom's form of keys, offsets and messages",
+}
+"""The values that a data type requires, for error messages."""
+
+
+class Signature(NamedTuple):
+    """The types of an operation's argument and result, for `msgspec.convert`."""
+
+    argument: type
+    result: type = object
+
+
+KAFKA_SIGNATURES = {
+    "send": Signature(tuple[str, Any], int),
+    "poll": Signature(dict[str, int], dict[str, list[tuple[int, Any]]]),
+    "commit_offsets": Signature(dict[str, int]),
+    "list_committed_offsets": Signature(list[str], dict[str, int]),
+}
+"""The operations on a Kafka-style log."""
+
+
+CallsPredicate = Callable[[list[Call]], bool]
+
+
+def _always(_calls: list[Call]) -> bool:
+    return True
+
+
+@dataclass(frozen=True, kw_only=True)
+class DataType:
+    """A data type that a history may exercise, and the checks that apply to it."""
+
+    operations: frozenset[str]
+    checks: tuple[str, ...]
+    """The checks that --check may name."""
+    default_checks: tuple[str, ...]
+    fits: CallsPredicate = _always
+    """Whether the values of the calls have the right shape."""
+    is_likely: CallsPredicate = _always
+    """Whether to assume this data type if it fits and the user names no model."""
+
+
+def choose_data_type(path: Path, calls: list[Call], requested: str | None, checks: Sequence[str]) -> str:
+    """Return the `requested` data type, or else the first one that fits the calls and supports `checks`.
+
+    Raises BadInput if none fits, or the requested one does not.
+    """
+    operations = {call.invoked.f for call in calls}
+    fitting_types = [
+        name for name, data_type in DATA_TYPES.items() if operations <= data_type.operations and data_type.fits(calls)
+    ]
+    likely_types = [name for name in fitting_types if DATA_TYPES[name].is_likely(calls)]
+    types_with_checks = [name for name in likely_types if set(checks) <= set(DATA_TYPES[name].checks)]
+    best_guess = next(iter(types_with_checks + likely_types), None)
+
+    name = requested or best_guess
+    if name is None:
+        raise BadInput(f"{path}: {_why_none_fits(operations)}")
+    if name not in fitting_types:
+        hint = f' Did you mean "{best_guess}"?' if best_guess else ""
+        raise BadInput(f"{path}: {_why_it_does_not_fit(name, operations)}{hint}")
+    for check in checks:
+        _require_support(check, name)
+    return name
+
+
+def _require_support(check: str, type_name: str) -> None:
+    """Raise BadInput unless a check applies to this data type."""
+    supported = [name for name, data_type in DATA_TYPES.items() if check in data_type.checks]
+    if type_name not in supported:
+        what = "transactions on lists or registers" if type_name in TRANSACTION_TYPES else type_name
+        raise BadInput(f"--check: {check} does not support {what}. It supports: {', '.join(supported)}.")
+
+
+def _why_it_does_not_fit(name: str, operations: set[str]) -> str:
+    supported = DATA_TYPES[name].operations
+    if unsupported := sorted(operations - supported):
+        return f"model {name} does not support {', '.join(unsupported)}. Valid: {', '.join(sorted(supported))}."
+    return f"the values of the history do not fit model {name}."
+
+
+def _why_none_fits(operations: set[str]) -> str:
+    """Explain which values or operations the closest data types require."""
+    operations_text = ", ".join(sorted(operations))
+    if candidates := [name for name in EXPECTED_VALUES if operations <= DATA_TYPES[name].operations]:
+        needs = "; ".join(f"{name} needs {EXPECTED_VALUES[name]}" for name in candidates)
+        return f"no model fits the values of {operations_text}. Model {needs}."
+
+    def distance(name: str) -> tuple[int, int]:
+        """Sort the data type that shares the most operations first, and among equals the smallest."""
+        own_operations = DATA_TYPES[name].operations
+        return -len(operations & own_operations), len(own_operations)
+
+    nearest_types = sorted(DATA_TYPES, key=distance)[:MAX_SUGGESTED_TYPES]
+    nearest = "; ".join(f"{name} has {', '.join(sorted(DATA_TYPES[name].operations))}" for name in nearest_types)
+    return f"no model has the operations {operations_text}. Nearest: {nearest}. Rename the operations in the file."
+
+
+# The data types, and the tests for the shape of their values.
+
+
+def _object_type(name: str, model: type[Model]) -> DataType:
+    """Return the data type for a sequential specification."""
+    checks = ["linearizable", "sequential"]
+    if issubclass(model, Register | KeyValue):
+        checks += SESSION_CHECKS
+    elif name in FALLBACK_CHECKS:
+        checks.append(FALLBACK_CHECKS[name])
+    elif name == "queue":
+        checks += QUEUE_CHECKS
+    default_checks = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
+    return DataType(
+        operations=model.operations,
+        fits=lambda calls: fits_model(model(), calls),
+        checks=tuple(checks),
+        default_checks=default_checks,
+    )
+
+
+def _has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
+    """Return whether all transactions consist of micro-operations with these names, such as ["r", key, value]."""
+
+    def is_micro_operation(part: object) -> bool:
+        return isinstance(part, list) and len(part) == MICRO_OP_LENGTH and part[0] in names
+
+    transactions = [call.invoked.value for call in calls] + [call.result for call in calls if call.result]
+    return all(isinstance(parts, list) and all(map(is_micro_operation, parts)) for parts in transactions)
+
+
+def _is_bank(calls: list[Call]) -> bool:
+    """Return whether reads answer all balances, by account."""
+    return all(isinstance(call.result, dict) for call in calls if call.invoked.f == "read" and call.outcome == "ok")
+
+
+def _reads_return_lists(calls: list[Call]) -> bool:
+    """Return whether all reads and drains return lists."""
+    return all(isinstance(call.result, list | None) for call in calls if call.invoked.f in ("read", "drain"))
+
+
+def _is_kafka(calls: list[Call]) -> bool:
+    """Return whether the values are keys, offsets and messages."""
+    try:
+        for call in calls:
+            signature = KAFKA_SIGNATURES[call.invoked.f]
+            msgspec.convert(call.invoked.value, signature.argument)
+            if call.outcome == "ok":
+                msgspec.convert(call.result, signature.result)
+    except msgspec.ValidationError:
+        return False
+    return True
+
+
+def _is_long_fork(calls: list[Call]) -> bool:
+    """Return whether this looks like Jepsen's long-fork test, which looks for readers that see writes in two orders.
+
+    There, each transaction writes one new key or only reads, and at least one reads several keys.
+    """
+    written_keys = []
+    longest_read = 0
+    for call in calls:
+        parts = call.invoked.value  # Each is [operation, key, value].
+        if parts and all(part[0] in READS for part in parts):
+            longest_read = max(longest_read, len(parts))
+        elif len(parts) == 1:
+            written_keys.append(value_text(parts[0][1]))
+        else:
+            return False
+    return longest_read > 1 and len(set(written_keys)) == len(written_keys)
+
+
+def _transaction_type(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -> DataType:
+    return DataType(
+        operations=frozenset({"txn"}),
+        fits=fits,
+        checks=(*LEVELS, *more_checks),
+        default_checks=("strict-serializable",),
+    )
+
+
+def _lock_type(is_likely: CallsPredicate) -> DataType:
+    return DataType(
+        operations=Mutex.operations, checks=LOCK_CHECKS, default_checks=("linearizable",), is_likely=is_likely
+    )
+
+
+def _type_with_one_check(check: str, operations: Collection[str], fits: CallsPredicate = _always) -> DataType:
+    return DataType(operations=frozenset(operations), fits=fits, checks=(check,), default_checks=(check,))
+
+
+DATA_TYPES = {
+    "long-fork": _transaction_type(
+        lambda calls: fits_model(MultiRegister(), calls) and _is_long_fork(calls), more_checks=("long-fork",)
+    ),
+    "owner-aware-mutex": _lock_type(is_likely=has_named_owners),
+    # We never assume that a lock is reentrant. If it is not, an owner that acquires it twice has found a bug.
+    "reentrant-mutex": _lock_type(is_likely=lambda _calls: False),
+    **{name: _object_type(name, model) for name, model in MODELS.items()},
+    "drained-queue": DataType(
+        operations=MODELS["queue"].operations | {"drain"},
+        fits=_reads_return_lists,
+        checks=QUEUE_CHECKS,
+        default_checks=("total-queue",),
+    ),
+    "list-append": _transaction_type(lambda calls: _has_micro_operations(calls, (*READS, "append"))),
+    "rw-register": _transaction_type(
+        lambda calls: _has_micro_operations(calls, (*READS, *WRITES)), more_checks=("long-fork",)
+    ),
+    "broadcast": _type_with_one_check("set-full", operations={"broadcast", "read"}, fits=_reads_return_lists),
+    "unique-ids": _type_with_one_check("unique-ids", operations={"generate"}),
+    "echo": _type_with_one_check("echo", operations={"echo"}),
+    "kafka": _type_with_one_check("kafka", operations=KAFKA_SIGNATURES.keys(), fits=_is_kafka),
+    "bank": DataType(
+        operations=frozenset({"transfer", "read"}),
+        fits=_is_bank,
+        checks=BANK_CHECKS,
+        default_checks=("conservation", "no-overdraft"),
+    ),
+}
+"""The choices of --model. Order matters: detection picks the first that fits."""
+
+HISTORY_CHECKS = tuple(dict.fromkeys(check for data_type in DATA_TYPES.values() for check in data_type.checks))

@@ -1,0 +1,358 @@
+"""Imports histories from other tools: Jepsen's EDN files and logs, Porcupine's key-value histories, and JSON.
+
+A history lists what clients asked and what they were told, so that checks can judge a run that chaosctl did not make.
+The format is detected from the content, and a file may be compressed with gzip. This module parses the rows, and
+`history_builder` turns them into operations. Values are never changed.
+
+    EDN    {:process 3, :type :ok, :f :read, :value 4}
+    log    INFO jepsen.util - 3 :ok :read 4
+    JSON   {"process": 3, "type": "ok", "f": "read", "value": 4}
+"""
+
+import codecs
+import gzip
+import json
+import re
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.analysis.history.files.folder import FAULTS_FILE, invalid_file_error
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import FaultRow, Operation, read_rows
+from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, read_all, read_entries
+from chaosctl.analysis.importing.edn_lines import NumberedEntry, entries_by_line
+from chaosctl.analysis.importing.history_builder import ROW_TYPES, HistoryBuilder, RawRow, excerpt, quote
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput, Diagnostic
+
+EDN_STARTS = ("{", "[", "(", "#", ";")
+JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
+"""EDN starts with brackets too. Only JSON has a quoted key that a colon follows."""
+
+
+@dataclass
+class ImportedHistory:
+    """The recording that a file gives, and what the import found out about the file."""
+
+    format: str
+    """The name of the detected format, for messages."""
+    recording: Recording
+    initial: Any = None
+    """The value of an unwritten key, if the format defines one."""
+    has_times: bool = True
+    """False if the file has no times, so that only the order of rows means something."""
+    notes: list[str] = field(default_factory=list)
+    """Sentences that tell the user what the import had to assume."""
+
+
+def import_history(path: Path) -> ImportedHistory:
+    """Read a history file. Raises BadInput, which lists the invalid lines."""
+    text = _read_text(path)
+    builder = HistoryBuilder(path, text.split("\n"))
+    first_line = next((line.strip() for line in builder.lines if line.strip()), "")
+
+    if JSON_START.match(text):
+        return _import_json(builder, text)
+    # A line of a log may start with a bracket too.
+    if first_line.startswith(EDN_STARTS) and not LOGGED_OPERATION.match(first_line):
+        return _build_history("Jepsen's EDN", builder, _edn_rows(builder, text))
+    if LOG_ROW.fullmatch(first_line) or any(map(LOGGED_OPERATION.match, builder.lines)):
+        return _build_history("a Jepsen log", builder, _log_rows(builder))
+
+    if first_line:
+        message = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
+        raise BadInput([Diagnostic(str(path), 1, 1, "", message, excerpt(first_line), len(excerpt(first_line)))])
+    raise BadInput(f"{path}: contains no operation.")
+
+
+def imported_run_info(path: Path, operations: list[Operation]) -> RunInfo:
+    """Return the `RunInfo` of a history without an experiment. Only its name and end are known."""
+    end_ns = max(row.time for row in operations)
+    return RunInfo(
+        experiment=path.name,
+        nodes=(),
+        pattern="",
+        placement={},
+        options={},
+        workload="",
+        workload_options={},
+        quorum=None,
+        leader_event=None,
+        stepped_down_event=None,
+        timeout=0.0,
+        grace=0.0,
+        load_end_ns=end_ns,
+        end_ns=end_ns,
+    )
+
+
+def _build_history(format_name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> ImportedHistory:
+    """Turn the rows of a file in the format `format_name` into a recording. Raises BadInput with all errors."""
+    rows = list(parsed)
+    if not builder.diagnostics:  # A row that could not be parsed is missing, which would cause false errors in others.
+        builder.add_rows(rows)
+    if builder.diagnostics:
+        raise BadInput(sorted(builder.diagnostics, key=lambda diagnostic: diagnostic.line))
+    if not builder.operations:
+        raise BadInput(f"{builder.path}: contains no operation.")
+
+    info = imported_run_info(builder.path, builder.operations)
+    recording = Recording(info, builder.operations, faults=builder.nemesis.faults)
+    is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(builder.operations)
+    initial = "" if is_porcupine else None
+    return ImportedHistory(format_name, recording, initial=initial, has_times=builder.has_times, notes=builder.notes)
+
+
+def _is_porcupine_store(operations: list[Operation]) -> bool:
+    """Return whether the history fits Porcupine's key-value model, in which an unwritten key reads as empty text."""
+    if not {row.f for row in operations} <= {"get", "put", "append"}:
+        return False
+    # A result is [key, value]. If any value is null, this store uses null for an unwritten key, and not empty text.
+    results = [row.value for row in operations if row.f == "get" and row.type == "ok"]
+    return all(isinstance(result, list) and result[1:] != [None] for result in results)
+
+
+# The file.
+
+GZIP_MAGIC = b"\x1f\x8b"
+MAX_DECOMPRESSED_BYTES = 2_000_000_000
+
+
+def _read_text(path: Path) -> str:
+    """Return the file's text, decompressed if necessary."""
+    try:
+        with path.open("rb") as file:
+            magic = file.read(len(GZIP_MAGIC))
+        if magic == GZIP_MAGIC:
+            with gzip.open(path) as compressed:
+                data = compressed.read(MAX_DECOMPRESSED_BYTES + 1)
+            if len(data) > MAX_DECOMPRESSED_BYTES:  # Checking only its beginning could give a false pass.
+                raise BadInput(f"{path}: too large to decompress in memory. Unpack it with gunzip first.")
+            return data.decode("utf-8-sig")
+        # Windows editors write a byte order mark, and PowerShell redirects output as UTF-16.
+        is_utf_16 = magic in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+        return path.read_text(encoding="utf-16" if is_utf_16 else "utf-8-sig")
+    except (OSError, EOFError) as error:
+        raise cannot_read(path, error) from error
+    except zlib.error as error:
+        raise BadInput(f"{path}: the gzip data is damaged ({error}).") from error
+    except UnicodeDecodeError as error:
+        line = error.object[: error.start].count(b"\n") + 1
+        raise invalid_file_error(path, "not a text file in UTF-8.", line=line) from error
+
+
+# JSON.
+
+JSON_SEPARATOR = re.compile(r"[\s,]*[\[\]]?\s*")
+"""What may stand between two operations: whitespace, commas, and a bracket of the list around them."""
+
+TRUNCATION_HINT = " The file ends in the middle of this row. To check the other rows, delete it."
+
+TOO_DEEP_MESSAGE = f"more than {MAX_DEPTH} nested collections."
+
+
+def _import_json(builder: HistoryBuilder, text: str) -> ImportedHistory:
+    """Import JSON objects, with the faults of a faults.jsonl in the same folder."""
+    imported = _build_history("JSON", builder, _json_rows(builder, text))
+    imported.recording.faults += read_rows(builder.path.with_name(FAULTS_FILE), FaultRow)
+    return imported
+
+
+def _json_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
+    first_line = next(line.strip() for line in builder.lines if line.strip())
+    has_value_per_line = first_line.startswith("{") and first_line.endswith("}")
+    entries = _json_entries_by_line(builder) if has_value_per_line else _json_entries_in_any_layout(builder, text)
+    for line, entry in entries:
+        if not isinstance(entry, dict):
+            builder.add_error(line, f"an operation must be a JSON object, not {quote(entry)}.")
+            continue
+        index = entry.get("index")
+        yield _raw_row(line, entry, index if type(index) is int else None)
+
+
+def _json_entries_by_line(builder: HistoryBuilder) -> Iterator[NumberedEntry]:
+    decode = msgspec.json.Decoder().decode
+    for number, source in enumerate(builder.lines, 1):
+        if not source.strip():
+            continue
+        try:
+            entry = decode(source)
+        except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
+            hint = TRUNCATION_HINT if number == len(builder.lines) else ""
+            builder.add_error(number, f"invalid row: {error}.{hint}")
+            continue
+        if _is_too_deep(source, entry):
+            builder.add_error(number, TOO_DEEP_MESSAGE)
+        yield number, entry
+
+
+def _json_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
+    """Yield the elements of a JSON list, or values that span several lines."""
+    decode = json.JSONDecoder().raw_decode
+    position = _skip_separator(text, 0)
+    line = 1
+    start = 0
+    while position < len(text):
+        line += text.count("\n", start, position)
+        start = position
+        try:
+            entry, position = decode(text, position)
+        except (ValueError, RecursionError) as error:
+            is_last = "\n" not in text[position:].strip()
+            builder.add_error(line, f"invalid JSON: {error}.{TRUNCATION_HINT if is_last else ''}")
+            return
+
+        source = text[start:position]
+        if _is_too_deep(source, entry):
+            builder.add_error(line, TOO_DEEP_MESSAGE)
+        elif "\\ud" in source.lower() and not _is_valid_unicode(entry):  # Each escaped surrogate starts with \ud.
+            builder.add_error(line, "a string contains half a character (a lone surrogate).")
+        yield line, entry
+        position = _skip_separator(text, position)
+
+    if text.lstrip().startswith("[") and not text.rstrip().endswith("]"):
+        builder.add_error(line, 'the list is never closed. If the file is whole, add "]".')
+
+
+def _skip_separator(text: str, position: int) -> int:
+    separator = JSON_SEPARATOR.match(text, position)
+    return separator.end() if separator else position
+
+
+def _is_too_deep(source: str, entry: Any) -> bool:
+    """Return whether a value has more nested collections than the checks can follow."""
+    if source.count("[") + source.count("{") <= MAX_DEPTH:  # Too few brackets, so there is no need to walk the value.
+        return False
+
+    collections = [entry]  # Those at the current depth.
+    for _depth in range(MAX_DEPTH):
+        children: list[object] = []
+        for collection in collections:
+            children += collection.values() if isinstance(collection, dict) else collection
+        collections = [child for child in children if isinstance(child, list | dict)]
+    return bool(collections)
+
+
+def _is_valid_unicode(entry: object) -> bool:
+    try:
+        msgspec.json.encode(entry)
+    except UnicodeEncodeError:
+        return False
+    return True
+
+
+# A row of JSON or EDN, once it is parsed.
+
+
+def _raw_row(line: int, entry: dict[str, Any], index: int | None) -> RawRow:
+    """Convert a parsed map. A separate `key` becomes part of the value: [key, value]."""
+    has_key = "key" in entry
+    value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
+    return RawRow(
+        line,
+        process=entry.get("process"),
+        type=entry.get("type"),
+        f=entry.get("f"),
+        value=value,
+        time=entry.get("time"),
+        error=entry.get("error"),
+        index=index,
+        optional_fields=_optional_fields(entry),
+        has_key=has_key,
+    )
+
+
+def _optional_fields(entry: dict[str, Any]) -> dict[str, object]:
+    """Return a row's `node`, `client` and `final`. Ignore other types, as a tool may use these keys in its own way."""
+    fields: dict[str, object] = {key: entry[key] for key in ("node", "client") if type(entry.get(key)) is str}
+    is_final = entry.get("final?", entry.get("final"))
+    if type(is_final) is bool:
+        fields["final"] = is_final
+    return fields
+
+
+# Jepsen's logs.
+
+JEPSEN_LOGGER = "jepsen.util"
+"""The logger to which Jepsen writes operations, and some warnings."""
+
+LOG_ROW = re.compile(
+    r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?"
+    r":?(?P<process>[\w.-]+)\s+:(?P<type>\w+)\s+:(?P<f>[\w./*+!?-]+)"
+    r"(?:\s+(?P<value>.*))?"
+)
+"""Captures process, type, operation and value of a line such as `INFO jepsen.util - 3 :ok :read 4`."""
+
+LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'|'.join(ROW_TYPES)})\b")
+"""Tells operations from the logger's other lines."""
+
+
+def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
+    has_logger = any(JEPSEN_LOGGER in line for line in builder.lines)
+    for number, line in enumerate(builder.lines, 1):
+        if not line.strip() or (has_logger and not LOGGED_OPERATION.match(line)):
+            continue  # Jepsen logs more than operations.
+        match = LOG_ROW.fullmatch(line.strip())
+        if match is None:
+            builder.add_error(number, "not a row of a Jepsen log. Expected: PROCESS :TYPE :OPERATION VALUE")
+            continue
+
+        try:
+            value, error = _value_and_error(match["value"] or "")
+        except EdnError as invalid:
+            builder.add_error(number, f"the value cannot be read: {invalid}")
+            continue
+        process = int(match["process"]) if match["process"].isdecimal() else match["process"]
+        yield RawRow(number, process=process, type=match["type"], f=match["f"], value=value, error=error)
+
+
+def _value_and_error(text: str) -> tuple[object, object]:
+    """Split the rest of a log row into its EDN value and its error, which may be any text."""
+    values = read_all(text)
+    _position, value = next(values, (0, None))
+    with suppress(EdnError):
+        match [error for _position, error in values]:
+            case []:
+                return value, None
+            case [error]:
+                return value, error
+    return value, text.rpartition("\t")[2]  # The error is not one EDN value, so take the last column as it is.
+
+
+# EDN.
+
+
+def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
+    # The fast parser needs one value per line. For any other text it returns None, and the full parser takes over.
+    entries = entries_by_line(builder.lines) or _edn_entries_in_any_layout(builder, text)
+    for line, entry in entries:
+        if not isinstance(entry, dict):
+            builder.add_error(line, f"an operation is a map, and this is {quote(entry)}")
+            continue
+        fields = entry if "type" in entry else _without_namespaces(entry)
+        yield _raw_row(line, fields, index=None)
+
+
+def _without_namespaces(entry: dict[str, Any]) -> dict[str, Any]:
+    """Turn `{:op/type :ok}` into `{:type :ok}`."""
+    return {key.rpartition("/")[2]: value for key, value in entry.items()}
+
+
+def _edn_entries_in_any_layout(builder: HistoryBuilder, text: str) -> Iterator[NumberedEntry]:
+    line = 1
+    start = 0
+    try:
+        for position, entry in read_entries(text):
+            line += text.count("\n", start, position)
+            start = position
+            yield line, entry
+    except EdnError as error:
+        line = text.count("\n", 0, error.position) + 1
+        column = error.position - text.rfind("\n", 0, error.position)
+        builder.add_error(line, f"not EDN: {error}", column)

@@ -1,0 +1,265 @@
+"""Infers what a history file from another tool does not declare: its data type, its keys and its initial values.
+
+chaosctl guesses them from the operations, and records each guess together with the option that overrides it. A history
+of `write [1, 5]` and `read [1, 5]` gives "the model is register (change with --model)" and "each value is [key, value]
+(change with --no-keyed)".
+"""
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.analysis.checks.consistency.initial_values import infer_initial_values
+from chaosctl.analysis.checks.consistency.model_choice import fits_model
+from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, has_keys, values_name_mutexes
+from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.checks.isolation.txns import READS
+from chaosctl.analysis.checks.linearizability.lock_owners import with_owners
+from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.importing.data_types import OBJECT_MODELS, TRANSACTION_TYPES, choose_data_type
+from chaosctl.analysis.importing.formats import ImportedHistory
+from chaosctl.support.errors import BadInput
+
+MAX_LISTED_KEYS = 3
+
+
+@dataclass(frozen=True)
+class HistoryOptions:
+    """The options of `chaosctl check` for histories. Unset ones are inferred from the operations."""
+
+    data_type: str | None = None
+    """The value of --model, such as "register" or "bank"."""
+    checks: Sequence[str] = ()
+    initial_json: str | None = None
+    """One value for all keys, or an object with a value per key."""
+    keyed: bool | None = None
+    null_is_unknown: bool = False
+    """Ignore reads that returned null. By default, such a read claims that nothing was written yet."""
+
+
+@dataclass
+class PreparedHistory:
+    """A recording in the form that its checks expect, with what was inferred about it."""
+
+    recording: Recording
+    data_type: str
+    model: Model | None
+    """The sequential specification of one object. Some data types, such as "bank", have none."""
+    is_keyed: bool
+    """Whether there are many independent objects, and each value is [key, value]."""
+    notes: list[str]
+    """Sentences for the user about how the file was read."""
+    assumptions: list[str]
+    """Each guess, with the option that overrides it."""
+    unwritten_values: dict[str, Any] = field(default_factory=dict)
+    """Values by key that were read and that no client wrote."""
+
+
+def prepare_history(path: Path, imported: ImportedHistory, options: HistoryOptions) -> PreparedHistory:
+    """Determine the data type, keys and initial values, and convert the history to the form that its checks expect."""
+    recording = imported.recording
+    notes = imported.notes
+    if options.data_type in (None, "set") and _writes_add_to_set(calls_of(recording)):
+        recording = _with_writes_as_adds(recording)
+        notes.append("Reads return lists of written values, so each write counts as an added element.")
+    calls = calls_of(recording)
+
+    data_type = choose_data_type(path, calls, options.data_type, options.checks)
+    model = OBJECT_MODELS[data_type]() if data_type in OBJECT_MODELS else None
+    assumptions = [] if options.data_type else [f"the model is {data_type} (change with --model)"]
+
+    if model is not None:
+        model.keyed = options.keyed
+        assumptions += _key_assumptions(calls, model)
+    _require_valid_keyed_option(path, calls, data_type, model, options)
+    if isinstance(model, OwnerAwareMutex):
+        recording = with_owners(recording)
+    is_keyed = model is not None and has_keys(calls, model)
+
+    history = PreparedHistory(recording, data_type, model, is_keyed=is_keyed, notes=notes, assumptions=assumptions)
+    recording.info = msgspec.structs.replace(recording.info, initial=imported.initial)
+    if options.initial_json:
+        recording.info = _with_initial_values(history, options.initial_json)
+    else:
+        _assume_initial_values(history, calls)
+
+    if options.null_is_unknown:
+        history.recording = _without_nulls(recording)
+    elif any(_is_null_read(call.completed) for call in calls if call.completed is not None):
+        history.assumptions.append("null means that no value was written (change with --null-is-unknown)")
+    return history
+
+
+def values_by_key_text(values: dict[str, Any]) -> str:
+    """Format the first few values as `key = value`."""
+    listed_keys = list(values)[:MAX_LISTED_KEYS]
+    text = ", ".join(f"{key} = {value_text(values[key])}" for key in listed_keys)
+    omitted_count = len(values) - len(listed_keys)
+    return f"{text} and {omitted_count} more" if omitted_count else text
+
+
+# Writes that add to a set.
+
+
+def _writes_add_to_set(calls: list[Call]) -> bool:
+    """Return whether writes add elements to a list that reads return, as in Jepsen's comments test.
+
+    In `write 1`, `write 2`, `read [1, 2]`, the names suggest a register. But no client wrote a list, so this is a set.
+    """
+    if {call.invoked.f for call in calls} != {"read", "write"}:
+        return False
+    arguments = [call.invoked.value for call in calls if call.invoked.f == "write"]
+    results = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
+    if arguments_look_keyed(calls):
+        arguments = [pair[1] for pair in arguments if isinstance(pair, list)]
+        results = [pair[1] for pair in results if isinstance(pair, list)]
+
+    reads_lists = bool(results) and all(isinstance(value, list) for value in results)
+    writes_lists = any(isinstance(value, list) for value in arguments)
+    return reads_lists and not writes_lists
+
+
+def _with_writes_as_adds(recording: Recording) -> Recording:
+    rows = [msgspec.structs.replace(row, f="add") if row.f == "write" else row for row in recording.operations]
+    return replace(recording, operations=rows)
+
+
+# Keys.
+
+
+def _require_valid_keyed_option(
+    path: Path, calls: list[Call], data_type: str, model: Model | None, options: HistoryOptions
+) -> None:
+    """Raise BadInput if --keyed or --no-keyed contradicts the model or the values."""
+    if options.keyed and not _can_be_keyed(model):
+        raise BadInput(f"--keyed: the values of model {data_type} cannot be [key, value].")
+    if options.keyed is None or model is None or _fits_keys(calls, model):
+        return
+    if options.keyed:
+        raise BadInput(f"{path}: --keyed: not every value is [key, value].")
+    raise BadInput(f"{path}: --no-keyed: model {data_type} has no lists.")
+
+
+def _can_be_keyed(model: Model | None) -> bool:
+    """Return whether a model's values can be [key, value].
+
+    A multi-register has its keys inside its transactions, and an owner-aware mutex has values [owner, token].
+    """
+    return model is not None and not isinstance(model, MultiRegister | OwnerAwareMutex)
+
+
+def _fits_keys(calls: list[Call], model: Model) -> bool:
+    """Return whether the values are as --keyed or --no-keyed says."""
+    if isinstance(model, Mutex):
+        return True  # Any value can name a lock.
+    if model.keyed and not arguments_look_keyed(calls):
+        return False
+    return fits_model(model, calls)
+
+
+def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
+    """Describe how keys were inferred, unless the user chose --keyed or --no-keyed."""
+    if model.keyed is not None or not _can_be_keyed(model):
+        return []
+    if isinstance(model, Mutex):
+        if all(call.invoked.value is None for call in calls):
+            return []
+        if values_name_mutexes(calls, model):
+            return ["each value names a lock (change with --no-keyed)"]
+        return ["there is one lock (change with --keyed)"]
+    return ["each value is [key, value] (change with --no-keyed)"] if has_keys(calls, model) else []
+
+
+# Initial values.
+
+
+def _assume_initial_values(history: PreparedHistory, calls: list[Call]) -> None:
+    """Find the values that were read but never written. For transactions, assume that they existed at the start.
+
+    Otherwise we only remember them in `history`. If a check fails, they become a hint to use --initial.
+    """
+    history.unwritten_values = infer_initial_values(calls, keyed=history.is_keyed)
+    if not history.unwritten_values or history.data_type not in (*TRANSACTION_TYPES, "multi-register"):
+        return
+    recording = history.recording
+    recording.info = msgspec.structs.replace(recording.info, initial_by_key=history.unwritten_values)
+    if isinstance(history.model, MultiRegister):
+        history.model.is_initial_assumed = True
+    values = values_by_key_text(history.unwritten_values)
+    history.assumptions.append(f"values that no client wrote existed at the start: {values} (change with --initial)")
+
+
+def _with_initial_values(history: PreparedHistory, initial_json: str) -> RunInfo:
+    """Return the recording's info with the values of --initial. Raises BadInput if they do not fit the history."""
+    try:
+        initial = json.loads(initial_json)
+    except ValueError as error:
+        raise BadInput(f"--initial: invalid JSON: {error}") from error
+
+    has_many_objects = history.is_keyed or history.data_type in (*TRANSACTION_TYPES, "multi-register", "bank")
+    is_by_key = has_many_objects and isinstance(initial, dict)
+    values = initial.values() if is_by_key else [initial]
+    for value in values:
+        if not _is_valid_initial(history.data_type, history.model, value):
+            raise BadInput(
+                f"--initial: {value_text(value)} is not a valid initial value for model {history.data_type}."
+            )
+
+    if is_by_key:
+        return msgspec.structs.replace(history.recording.info, initial_by_key=initial)
+    return msgspec.structs.replace(history.recording.info, initial=initial)
+
+
+def _is_valid_initial(data_type: str, model: Model | None, value: object) -> bool:
+    if data_type in ("broadcast", "drained-queue", "list-append"):
+        return isinstance(value, list)
+    if data_type in ("unique-ids", "echo", "kafka"):
+        return False  # These data types take no initial value.
+    if data_type == "bank":
+        return type(value) is int  # Not isinstance, which would accept true.
+    return model is None or isinstance(model, MultiRegister) or model.accepts("read", value)
+
+
+# Reads of null.
+
+
+def _without_nulls(recording: Recording) -> Recording:
+    """Return the recording without the claims that reads of null make, as Jepsen's checker Knossos does.
+
+    A plain read of null gets the type "info", which means that its outcome is unknown. A transaction has other parts
+    that still count. So we remove only its reads of null, from both its invocation and its completion.
+    """
+    replacements: dict[int, Operation] = {}
+    for invoked, completed, _ in calls_of(recording):
+        if completed is None or completed.type != "ok":
+            continue
+        if _is_null_read(completed):
+            replacements[completed.index] = msgspec.structs.replace(completed, type="info")
+        elif completed.f == "txn" and isinstance(completed.value, list):
+            kept_indexes = [index for index, part in enumerate(completed.value) if not _is_null_micro_read(part)]
+            for row in (invoked, completed):
+                replacements[row.index] = msgspec.structs.replace(
+                    row, value=[row.value[index] for index in kept_indexes]
+                )
+    return replace(recording, operations=[replacements.get(row.index, row) for row in recording.operations])
+
+
+def _is_null_read(row: Operation) -> bool:
+    """Return whether a client read null, bare or as [key, null]."""
+    if row.type != "ok" or row.f not in ("read", "get"):
+        return False
+    is_pair = isinstance(row.value, list) and len(row.value) == 2
+    value = row.value[1] if is_pair else row.value
+    return value is None
+
+
+def _is_null_micro_read(part: Sequence[object]) -> bool:
+    """Return whether a part of a transaction, [operation, key, value], read null."""
+    return part[0] in READS and part[2] is None

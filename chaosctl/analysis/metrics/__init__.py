@@ -1,0 +1,102 @@
+"""Metrics: how available, consistent, fast and costly a run was. They read only its recording.
+
+`METRICS` is the registry, in the order of reports. To add a metric, write a class (see metric.py) and a line here.
+A user's own metric is a Python file, and its path serves as its name. The runner calls `measure_all` after each run.
+"""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, cast
+
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
+from chaosctl.support import garbage_collector, progress, registry
+from chaosctl.support.user_code import is_user_file
+
+if TYPE_CHECKING:
+    from chaosctl.analysis.history.recording import Recording
+    from chaosctl.analysis.metrics.metric import Metric
+
+METRICS: dict[str, str] = {
+    "operations": "chaosctl.analysis.metrics.clients:Operations",
+    "throughput": "chaosctl.analysis.metrics.clients:Throughput",
+    "availability": "chaosctl.analysis.metrics.clients:Availability",
+    "longest-unavailability": "chaosctl.analysis.metrics.outages:LongestUnavailability",
+    "detect-time": "chaosctl.analysis.metrics.failover:DetectTime",
+    "takeover-time": "chaosctl.analysis.metrics.failover:TakeoverTime",
+    "recovery-time": "chaosctl.analysis.metrics.outages:RecoveryTime",
+    "latency-p50": "chaosctl.analysis.metrics.clients:LatencyP50",
+    "latency-p95": "chaosctl.analysis.metrics.clients:LatencyP95",
+    "latency-p99": "chaosctl.analysis.metrics.clients:LatencyP99",
+    "latency-max": "chaosctl.analysis.metrics.clients:LatencyMax",
+    "messages-per-operation": "chaosctl.analysis.metrics.costs:MessagesPerOperation",
+    "syncs-per-operation": "chaosctl.analysis.metrics.costs:SyncsPerOperation",
+    "elections": "chaosctl.analysis.metrics.elections:Elections",
+    "messages-per-election": "chaosctl.analysis.metrics.costs:MessagesPerElection",
+    "dual-leader-time": "chaosctl.analysis.metrics.elections:DualLeaderTime",
+    "leader-convergence-time": "chaosctl.analysis.metrics.elections:LeaderConvergenceTime",
+    "fenced-writes": "chaosctl.analysis.metrics.fencing:FencedWrites",
+    "damaging-writes": "chaosctl.analysis.metrics.fencing:DamagingWrites",
+    "premature-beliefs": "chaosctl.analysis.metrics.consensus:PrematureBeliefs",
+    "ballots-wasted": "chaosctl.analysis.metrics.consensus:BallotsWasted",
+    "mistake-rate": "chaosctl.analysis.metrics.failure_detectors:MistakeRate",
+    "query-accuracy": "chaosctl.analysis.metrics.failure_detectors:QueryAccuracy",
+    "tasks-repeated": "chaosctl.analysis.metrics.tasks:TasksRepeated",
+    "tasks-recovered": "chaosctl.analysis.metrics.tasks:TasksRecovered",
+    "in-doubt-time": "chaosctl.analysis.metrics.transactions:InDoubtTime",
+    "stale-reads": "chaosctl.analysis.metrics.consistency:StaleReads",
+    "siblings": "chaosctl.analysis.metrics.consistency:Siblings",
+    "convergence-time": "chaosctl.analysis.metrics.convergence:ConvergenceTime",
+    "abort-rate": "chaosctl.analysis.metrics.transactions:AbortRate",
+    "fractured-reads": "chaosctl.analysis.metrics.transfers:FracturedReads",
+    "dirty-reads": "chaosctl.analysis.metrics.transfers:DirtyReads",
+    "redeliveries": "chaosctl.analysis.metrics.messaging:Redeliveries",
+    "duplicates-absorbed": "chaosctl.analysis.metrics.messaging:DuplicatesAbsorbed",
+    "dead-letters": "chaosctl.analysis.metrics.messaging:DeadLetters",
+    "conflicting-writes": "chaosctl.analysis.metrics.account:ConflictingWrites",
+    "lost-writes": "chaosctl.analysis.metrics.consistency:LostWrites",
+    "overdrawn": "chaosctl.analysis.metrics.account:Overdrawn",
+}
+
+
+def load(name: str) -> "Metric":
+    """Return a built-in metric by its name, or the user's own by the name of its file."""
+    if is_user_file(name):
+        return cast("Metric", registry.load_user_class(name, "measure", ["unit", "better", "dimensions"])())
+    return cast("Metric", registry.load(METRICS[name])())
+
+
+def position_in_reports(name: str) -> int:
+    """Return a metric's place in reports. The user's own come last."""
+    return list(METRICS).index(name) if name in METRICS else len(METRICS)
+
+
+def depends_on_time(name: str) -> bool:
+    """Return whether a slow machine can make this metric worse in a correct system. For a user's own, assume so."""
+    return name not in METRICS or getattr(load(name), "depends_on_time", True)
+
+
+def dimensions() -> dict[str, tuple[str, ...]]:
+    """Return for each built-in metric the keys, such as "phase", by which a threshold can select its values."""
+    return {name: load(name).dimensions for name in METRICS}
+
+
+@garbage_collector.paused()
+def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
+    """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""
+    # Imported late: `chaosctl validate` needs only the names above, and should start fast.
+    from chaosctl.analysis.history.event_types import MalformedEventError  # noqa: PLC0415
+    from chaosctl.analysis.metrics.metric import Observed  # noqa: PLC0415
+
+    observed = Observed(recording)
+    measured = {}
+    for name in (*METRICS, *own):
+        metric = load(name)
+        try:
+            with progress.step(f"Measuring {name}"):
+                values = metric.measure(observed)
+        except MalformedEventError:
+            # A node reported an event that we cannot read. Without that event, the value could look better than the
+            # truth, so the run gets no value for this metric.
+            continue
+        if values:
+            measured[name] = MeasuredMetric(unit=metric.unit, better=metric.better, values=values)
+    return RunMetrics(measured)

@@ -1,0 +1,187 @@
+"""What clients saw: availability, latency and throughput. Every run has these metrics, whatever the system.
+
+`demand.py` decides which operations count, in which phase, and with which weight. Each metric has one value per
+*slice*: a selection of operations by phase, side of a partition, kind of operation (`f`) and node.
+
+An operation is *due* when the workload's schedule says to send it. Its latency counts from then, even if its client was
+still busy. Except for counts, the phase `all` ends with the experiment's `duration`, before the grace period.
+"""
+
+from array import array
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from itertools import accumulate
+from typing import ClassVar, NamedTuple, get_args
+
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import ALL, PhaseName
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.metrics.demand import Demand, Result, Sample, Slice, demand_of, slices_of
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+
+class Availability:
+    """Share of the operations that were due and got an answer within the timeout.
+
+    A correct refusal, such as a cas with a wrong old value, is an answer. An operation that could not be sent is not.
+    Without a `rate`, it is the share of the clients' time. The overall value covers `duration`.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "higher"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share for each slice in which an operation was due."""
+        values = []
+        for selection, samples in demand_of(observed.recording).by_slice.items():
+            available_weight = sum(sample.weight for sample in samples if sample.is_available(selection))
+            due_weight = sum(sample.weight for sample in samples)
+            values.append(selection.measured_value(available_weight / due_weight, samples=len(samples)))
+        return values
+
+
+class Operations:
+    """Operations by result. The counts of the phases add up to the total, which includes the grace period.
+
+    The types are `ok`, `refused` (a correct refusal), `fail`, `info` (indeterminate), `after-fault` (answered only
+    after its fault had ended) and `late` (after its timeout). Final reads and failures during the start do not count.
+    """
+
+    unit: ClassVar[str] = "operations"
+    better: ClassVar[Direction] = ""
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
+    types: ClassVar[tuple[Result, ...]] = get_args(Result)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a count of each type for each slice in which an operation was due."""
+        demand = demand_of(observed.recording)
+        # An operation may be split into several samples. It counts once, where it began.
+        first_samples = {sample.call.invoked.index: sample for sample in reversed(demand.samples)}
+        groups = Counter(
+            (sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node, demand.result_of(sample.call))
+            for sample in reversed(first_samples.values())
+        )
+        counts: defaultdict[Slice, Counter[Result]] = defaultdict(Counter)
+        for (phase, side, f, node, result), count in groups.items():
+            for selection in slices_of((ALL, phase), side, f, node):
+                counts[selection][result] += count
+        return [
+            selection.measured_value(by_result[result], samples=by_result.total(), type=result)
+            for selection, by_result in counts.items()
+            for result in self.types
+        ]
+
+
+class Throughput:
+    """Successful operations per second, counted when they complete."""
+
+    unit: ClassVar[str] = "1/s"
+    better: ClassVar[Direction] = "higher"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "f", "node")
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a rate for each slice in which an operation was due."""
+        demand = demand_of(observed.recording)
+        successes = _successes_by_slice(demand)
+        values = []
+        for selection, samples in demand.by_slice.items():
+            spans = observed.phases.spans(selection.phase)
+            # The time in which the cluster was still starting does not count.
+            length_ns = sum(end - max(start, demand.startup_end_ns) for start, end in spans)
+            if length_ns > 0 and not selection.side:  # Throughput has no values by side.
+                per_second = successes[selection] * NS_PER_S / length_ns
+                values.append(selection.measured_value(per_second, samples=len(samples)))
+        return values
+
+
+class LatencyP50:
+    """Median time from when an operation was due until its answer.
+
+    Operations without an answer lower `availability` instead. Without a `rate`, each answer weighs as much as it took.
+    """
+
+    unit: ClassVar[str] = "ms"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side", "f", "node")
+    percent: ClassVar[int] = 50
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a latency for each slice in which an operation was answered."""
+        values = []
+        for selection, latencies in _latencies_by_slice(observed.recording).items():
+            if latencies.sorted_ns:
+                latency_ms = latencies.percentile(self.percent) / NS_PER_MS
+                values.append(selection.measured_value(latency_ms, samples=len(latencies.sorted_ns)))
+        return values
+
+
+class LatencyP95(LatencyP50):
+    """95 % of the answers were at least as fast."""
+
+    percent: ClassVar[int] = 95
+
+
+class LatencyP99(LatencyP50):
+    """99 % of the answers were at least as fast."""
+
+    percent: ClassVar[int] = 99
+
+
+class LatencyMax(LatencyP50):
+    """Latency of the slowest answer."""
+
+    percent: ClassVar[int] = 100
+
+
+_Group = tuple[tuple[PhaseName, ...], str, str]
+"""Phases, kind of operation and node. Operations that agree in all three lie in the same slices."""
+
+
+def _successes_by_slice(demand: Demand) -> Counter[Slice]:
+    """Count the successful operations of each slice, in the phase in which they completed."""
+    phases = demand.phases
+    # A run has many operations but few groups, so we look up the slices once per group.
+    counts = Counter[_Group]()
+    for call in demand.calls:
+        if call.outcome == "ok" and call.ended_ns < phases.end_ns:
+            phase = phases.phase_at(call.ended_ns)
+            is_in_grace = call.ended_ns >= phases.duration_ns
+            call_phases: tuple[PhaseName, ...] = (phase,) if is_in_grace else (ALL, phase)
+            counts[call_phases, call.invoked.f, call.invoked.node] += 1
+
+    successes = Counter[Slice]()
+    for (group_phases, f, node), count in counts.items():
+        for selection in set(slices_of(group_phases, side="", f=f, node=node)):
+            successes[selection] += count
+    return successes
+
+
+class _Latencies(NamedTuple):
+    """A weighted distribution: `cumulative_weights[i]` is the weight of all answers up to `sorted_ns[i]`."""
+
+    sorted_ns: Sequence[float]
+    cumulative_weights: Sequence[float]
+
+    @classmethod
+    def of(cls, samples: list[Sample]) -> "_Latencies":
+        answers = [sample for sample in samples if sample.call.is_answered]
+        answers.sort(key=lambda sample: sample.call.latency_ns)
+        # Each operation is in many slices, and an array takes a fifth of the memory of a list.
+        return cls(
+            sorted_ns=array("d", (sample.call.latency_ns for sample in answers)),
+            cumulative_weights=array("d", accumulate(sample.weight for sample in answers)),
+        )
+
+    def percentile(self, percent: int) -> float:
+        """Return the percentile by nearest rank, so that it is always a latency that was measured."""
+        total_weight = self.cumulative_weights[-1]
+        rank = bisect_left(self.cumulative_weights, percent * total_weight / 100)
+        return self.sorted_ns[rank]
+
+
+@cached_per_recording
+def _latencies_by_slice(recording: Recording) -> dict[Slice, _Latencies]:
+    return {selection: _Latencies.of(samples) for selection, samples in demand_of(recording).by_slice.items()}

@@ -1,0 +1,83 @@
+"""Paxos ballots: how many decided nothing, and how often a node took a value for chosen too early.
+
+A *ballot* is one attempt of a proposer to get a value chosen. A *slot* is a position in the log of Multi-Paxos;
+single-decree Paxos has only slot 0. A value is chosen once a quorum of acceptors has accepted it in one ballot.
+"""
+
+from collections import defaultdict
+from typing import ClassVar
+
+from chaosctl.analysis.history.event_types.consensus import (
+    Accepted,
+    Ballot,
+    BallotRefused,
+    ChosenSeen,
+    Learned,
+    Promised,
+    ProposalEvent,
+    Proposed,
+)
+from chaosctl.analysis.history.events import events_of, was_emitted
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+
+_SlotBallot = tuple[int, Ballot]
+"""A slot and a ballot in it. Multi-Paxos uses the same ballot for many slots."""
+
+
+class PrematureBeliefs:
+    """How often a node considered a value chosen before a quorum had accepted it.
+
+    The value may still be chosen later, so no check fails. A correct proposer or learner never does this.
+    """
+
+    unit: ClassVar[str] = "beliefs"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("proposed",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the count; nothing without a quorum or a learned value."""
+        quorum = observed.recording.info.quorum
+        if quorum is None or not was_emitted(observed.recording, "learned", "chosen_seen"):
+            return []
+
+        acceptors: defaultdict[_SlotBallot, set[str]] = defaultdict(set)
+        beliefs = 0
+        premature_beliefs = 0
+        for event in events_of(observed.recording, Accepted, Learned, ChosenSeen):
+            if isinstance(event, Accepted):
+                acceptors[event.slot, event.ballot].add(event.node)
+            elif isinstance(event, Learned) and event.ballot:
+                # A learner or a proposer believes that a value is chosen (`ChosenSeen` is a kind of `Learned`). The
+                # events are in order of time, so `acceptors` has only those that accepted before this moment.
+                beliefs += 1
+                if len(acceptors[event.slot, event.ballot]) < quorum:
+                    premature_beliefs += 1
+        return [MeasuredValue(premature_beliefs, samples=beliefs)] if beliefs else []
+
+
+class BallotsWasted:
+    """Ballots that decided nothing, because proposers competed or messages were lost."""
+
+    unit: ClassVar[str] = "ballots"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("proposed",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the count; nothing if no decision names its ballot. Samples are decided slots."""
+        decisions = events_of(observed.recording, Learned, ChosenSeen)
+        deciding_ballots = {(event.slot, event.ballot) for event in decisions if event.ballot}
+        if not deciding_ballots:
+            return []
+        decided_slots = {slot for slot, _ in deciding_ballots}
+
+        steps: list[Promised | ProposalEvent | BallotRefused] = events_of(
+            observed.recording, Promised, Proposed, Accepted, BallotRefused
+        )
+        all_ballots = {(step.slot or 0, step.ballot) for step in steps}  # A promise for all slots counts for slot 0.
+        # Only decided slots count. In any other slot, a ballot may still have been under way when the run ended.
+        wasted_ballots = [ballot for slot, ballot in all_ballots - deciding_ballots if slot in decided_slots]
+        return [MeasuredValue(len(wasted_ballots), samples=len(decided_slots))]

@@ -1,0 +1,199 @@
+"""Consistency as clients saw it: lost writes, stale reads, and conflicting values.
+
+`history/visibility/` compares reads with writes, in the same way for patterns, programs and servers. Events of the
+nodes add what no read can show, such as the messages that a broker dropped.
+
+A read is *stale* if it misses a write that was acknowledged before the read began. At the end of a run, when the system
+has had time to recover, clients make *final reads*. A write that even those miss is *lost*:
+
+    write 1 acknowledged     read misses it     final read misses it
+                             stale read         lost write
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import chain
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.history.calls import Call, successful_calls
+from chaosctl.analysis.history.deliveries import acknowledged_messages, lost_messages
+from chaosctl.analysis.history.effects import final_reading, final_traces
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import ALL
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.stock_levels import had_level, stock_levels
+from chaosctl.analysis.history.visibility import COMPARE_BY_WORKLOAD, visibility_of
+from chaosctl.analysis.metrics.metric import (
+    PHASES,
+    Dimension,
+    Direction,
+    Observation,
+    Observed,
+    counts_by_phase,
+    shares_by_phase,
+)
+from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+
+WORKLOADS_WITH_FINAL_READS = tuple(COMPARE_BY_WORKLOAD)
+
+WORKLOADS_WITH_CONCURRENT_READS = tuple(name for name in COMPARE_BY_WORKLOAD if name != "tasks")
+"""Workloads that also read while they write."""
+
+
+class LostWrites:
+    """Acknowledged writes that are missing from a final read, or messages that a broker acknowledged and dropped.
+
+    A write belongs to the phase of its acknowledgement. The count is a lower bound (`at_least`) if a node answered no
+    final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss.
+    """
+
+    depends_on_time: ClassVar[bool] = False
+    unit: ClassVar[str] = "writes"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (
+        AnyOf(workloads=(*WORKLOADS_WITH_FINAL_READS, "application"), events=("message_acknowledged",)),
+    )
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a count per phase; nothing if no final read was answered."""
+        lost, samples, is_lower_bound = lost_writes(observed.recording)
+        return counts_by_phase(observed, [write.time_ns for write in lost], samples, is_lower_bound=is_lower_bound)
+
+
+class StaleReads:
+    """Share of successful reads that missed a write which was acknowledged before they began.
+
+    A run without stale reads need not be linearizable: the check `linearizable` decides that.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side")
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share for each phase and side with reads."""
+        all_reads = []
+        reads_by_side: defaultdict[str, list[Observation]] = defaultdict(list)
+        for call, is_stale in chain(_value_reads(observed.recording), _stock_reads(observed.recording)):
+            read = Observation(call.invoked.time, is_hit=is_stale)
+            all_reads.append(read)
+            read_side = observed.phases.side_at(call.invoked.node, call.invoked.time)
+            if read_side is not None:
+                reads_by_side[read_side].append(read)
+
+        values = shares_by_phase(observed, all_reads)
+        for side, reads in sorted(reads_by_side.items()):
+            values += shares_by_phase(observed, reads, side)
+        return values
+
+
+class Siblings:
+    """Highest number of conflicting values in one read. 1 means no conflict."""
+
+    unit: ClassVar[str] = "values"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("key-value",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the highest number for each phase in which a read returned a value."""
+        if observed.recording.info.workload != "key-value":
+            return []
+        value_counts: defaultdict[str, list[int]] = defaultdict(list)
+        for read in visibility_of(observed.recording).reads:
+            if read.values and not read.call.invoked.final:
+                for phase in (ALL, observed.phases.phase_at(read.call.invoked.time)):
+                    value_counts[phase].append(len(read.values))
+
+        phases = [phase for phase in PHASES if value_counts[phase]]
+        return [
+            MeasuredValue(max(value_counts[phase]), samples=len(value_counts[phase]), phase=phase) for phase in phases
+        ]
+
+
+# Lost writes.
+
+
+class LostWrite(NamedTuple):
+    """When a lost write was acknowledged, and the index of a row of its operation. A broker's message has none."""
+
+    time_ns: int
+    row_index: int | None
+
+
+class Losses(NamedTuple):
+    """The writes that were lost, of `samples` that could have been. Without samples, the run does not show losses."""
+
+    writes: list[LostWrite]
+    samples: int
+    is_lower_bound: bool = False
+
+
+def lost_writes(recording: Recording) -> Losses:
+    """Return what the metric `lost-writes` counts."""
+    reading = final_reading(recording)
+    if reading is not None:  # The system is an application, whose databases show the effects of each operation.
+        return _lost_effects(recording, is_conclusive=reading.is_conclusive)
+
+    messages = acknowledged_messages(recording)
+    if messages:  # The system has a message broker, which reported what it acknowledged.
+        lost = [LostWrite(message.acknowledgement.time, None) for message in lost_messages(recording)]
+        return Losses(lost, samples=len(messages))
+
+    return _lost_values(recording)
+
+
+def _lost_effects(recording: Recording, *, is_conclusive: bool) -> Losses:
+    """Return the acknowledged operations of an application whose effects are incomplete at the end.
+
+    An effect is something that an operation must leave behind, such as a row, and a trace has the effects of one
+    operation. Unless the last look at them `is_conclusive`, a missing effect may only be late, and we report no value.
+    """
+    traces = [trace for trace in final_traces(recording) if trace.is_acknowledged]
+    rows = [trace.attempt.row for trace in traces if trace.attempt and trace.is_incomplete]
+    if rows and not is_conclusive:
+        return Losses([], samples=0)
+    return Losses([LostWrite(row.time, row.index) for row in rows], samples=len(traces))
+
+
+def _lost_values(recording: Recording) -> Losses:
+    """Return the writes that a store's reads show to be lost."""
+    visibility = visibility_of(recording)
+    if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
+        return Losses([], samples=0)
+    samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
+    lost = [LostWrite(write.call.ended_ns, write.call.invoked.index) for write in visibility.lost]
+    return Losses(lost, samples, is_lower_bound=not visibility.is_exact)
+
+
+# Stale reads.
+
+
+class _CheckedRead(NamedTuple):
+    call: Call
+    is_stale: bool
+
+
+def _value_reads(recording: Recording) -> Iterator[_CheckedRead]:
+    """Yield each operation that read values, and whether any of them was stale. Final reads are left out."""
+    reads = [read for read in visibility_of(recording).reads if not read.call.invoked.final]
+    # One operation can read several keys.
+    calls_by_index = {read.call.invoked.index: read.call for read in reads}
+    stale_indexes = {read.call.invoked.index for read in reads if read.missed}
+    for index, call in calls_by_index.items():
+        yield _CheckedRead(call, is_stale=index in stale_indexes)
+
+
+def _stock_reads(recording: Recording) -> Iterator[_CheckedRead]:
+    """Yield each `browse` of a shop, and whether it showed a level that a stock did not have during the call."""
+    levels = stock_levels(recording)
+    if not levels:
+        return
+    for call in successful_calls(recording, "browse"):
+        is_current = all(
+            had_level(levels.get((stock, call.result["item"]), []), left, call.invoked.time, call.ended_ns)
+            for stock, left in call.result["left"].items()
+        )
+        yield _CheckedRead(call, is_stale=not is_current)

@@ -1,0 +1,148 @@
+"""How long a write took to become visible everywhere: its *lag*.
+
+    write acknowledged     read misses it     read misses it     read shows it
+    |---------------- lag --------------------|
+
+For the values of a store, `history/visibility/` says which reads missed which writes. At the end of a run, when the
+system has had time to recover, clients make *final reads*. If even those miss a write, its lag is an open interval.
+The lags of transfers, orders and repairs come from the events of the nodes.
+"""
+
+from typing import ClassVar
+
+from chaosctl.analysis.history.calls import successful_calls
+from chaosctl.analysis.history.event_types.business import Settled
+from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired
+from chaosctl.analysis.history.events import events_of, was_emitted
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import ALL, PhaseName
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import overlapping_spans
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
+from chaosctl.analysis.metrics.metric import (
+    PHASES,
+    Dimension,
+    Direction,
+    Interval,
+    Observed,
+    longest_duration,
+)
+from chaosctl.analysis.metrics.transfers import transfers_of
+from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+
+
+class ConvergenceTime:
+    """Longest time until a write was visible everywhere.
+
+    It runs from the acknowledgement to the last read that missed the write, so it is as precise as reads are frequent.
+    A transfer takes from its first commit to its last, an order until it is settled, and a discrepancy until it is
+    repaired. A phase counts only its own part: `after` is the time from the end of a fault.
+
+    The time is a lower bound (`at_least`) if a write never became visible, or if a stale read may lack older writes
+    than it shows: a counter's sum and a register's newer value hide them. Sets hide nothing.
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the longest time per phase; nothing if no write could be observed."""
+        write_lags = _write_lags(observed.recording)
+        lags = [*write_lags, *_transfer_lags(observed), *_order_lags(observed), *_repair_lags(observed)]
+        if not lags:
+            return []
+
+        hidden_lags = _hidden_lags(observed.recording)
+        values = []
+        for phase in PHASES:
+            parts = _clip_to_phase(phase, lags, observed)
+            if not parts:
+                continue
+            value = longest_duration(parts, phase=phase)
+            longest_s = value.value or 0
+            # The true time may be longer if a read could have hidden a longer lag, or if a write never arrived.
+            may_hide_longer = any(part.seconds > longest_s for part in _clip_to_phase(phase, hidden_lags, observed))
+            never_converged = any(part.is_open for part in _clip_to_phase(phase, write_lags, observed))
+            if may_hide_longer or never_converged:
+                value.mark_as_lower_bound()
+            values.append(value)
+        return values
+
+
+def _write_lags(recording: Recording) -> list[Interval]:
+    """Return for each acknowledged write how long reads missed it.
+
+    If a run has only final reads, it does not show when a write arrived, and the result is empty.
+    """
+    visibility = visibility_of(recording)
+    if all(read.call.invoked.final for read in visibility.reads):
+        return []
+
+    last_miss_ns = {}
+    last_final_reads = {}
+    for read in visibility.reads:
+        # An `unmerged` write had not reached the node either, although the read returned a newer value.
+        for write in read.missed + read.unmerged:
+            last_miss_ns[write] = read.call.invoked.time
+        if read.call.invoked.final:
+            last_final_reads[read.call.invoked.node, read.key] = read
+    # Clients may repeat a final read. Only the last one of each node and key says that a write never arrived.
+    never_seen = {write for read in last_final_reads.values() for write in read.missed}
+
+    lags = []
+    for write in visibility.writes:
+        if write.call.outcome == "ok":
+            acknowledged_ns = write.call.ended_ns
+            until_ns = last_miss_ns.get(write, acknowledged_ns)
+            lags.append(Interval(acknowledged_ns, until_ns, is_open=write in never_seen))
+    return lags
+
+
+def _hidden_lags(recording: Recording) -> list[Interval]:
+    """Return for how long stale reads may have lacked a write without showing it.
+
+    A counter that is 1 too low may lack the newest increment, or a much older one. These intervals assume the oldest.
+    """
+    return [
+        Interval(read.oldest_hidden.call.ended_ns, read.call.invoked.time)
+        for read in visibility_of(recording).reads
+        if read.oldest_hidden
+    ]
+
+
+def _clip_to_phase(phase: PhaseName, lags: list[Interval], observed: Observed) -> list[Interval]:
+    """Return the longest part of each lag within a phase; nothing if the run has no such phase."""
+    if phase == ALL:
+        return lags
+    spans = observed.phases.spans(phase)
+    if not spans:
+        return []
+    longest_parts = []
+    for lag in lags:
+        parts = [lag.within(*span) for span in overlapping_spans(spans, (lag.start_ns, lag.end_ns))]
+        longest_parts.append(max(parts, key=lambda part: part.seconds, default=Interval(0, 0)))
+    return longest_parts
+
+
+def _transfer_lags(observed: Observed) -> list[Interval]:
+    """Return for each transfer the time from its first commit to its last."""
+    return [transfer.partly_committed for transfer in transfers_of(observed)]
+
+
+def _order_lags(observed: Observed) -> list[Interval]:
+    """Return for each order of a shop the time from its request until it was settled."""
+    if not was_emitted(observed.recording, "stocked", "settled"):
+        return []
+    settled_ns = {event.order: event.time for event in events_of(observed.recording, Settled)}
+    orders = successful_calls(observed.recording, "order")
+    return [observed.interval(call.invoked.time, settled_ns.get(call.result["number"])) for call in orders]
+
+
+def _repair_lags(observed: Observed) -> list[Interval]:
+    """Return for each piece of damaged data the time until it was repaired."""
+    repaired_ns = {event.subject: event.time for event in events_of(observed.recording, Repaired)}
+    damage = events_of(observed.recording, Damaged)
+    return [observed.interval(event.time, repaired_ns.get(event.subject)) for event in damage]

@@ -1,0 +1,117 @@
+"""What operations and elections cost in messages and disk syncs.
+
+The cost of an operation includes all that happened in its phase, such as heartbeats and elections. In simulation the
+counts are exact, so they make stable thresholds. A message from a node to itself is not traffic.
+"""
+
+from collections import Counter
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.history.balances import uses_database_server
+from chaosctl.analysis.history.event_types.runner import Synced
+from chaosctl.analysis.history.events import iter_events
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
+from chaosctl.experiment.validation.metric_needs import Feature, MetricNeed
+
+
+class MessagesPerOperation:
+    """Messages between nodes per successful operation."""
+
+    unit: ClassVar[str] = "messages"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.MESSAGES,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a ratio per phase; nothing without a message log."""
+        traffic = _count_traffic(observed.recording)
+        return [] if traffic is None else _cost_per_operation(observed, traffic.by_phase)
+
+
+class SyncsPerOperation:
+    """Disk syncs per successful operation. The syncs of a database server are not seen."""
+
+    unit: ClassVar[str] = "syncs"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.PATTERN,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a ratio per phase; nothing if chaosctl does not see the disks."""
+        syncs_ns = [sync.time for sync in iter_events(observed.recording, Synced)]
+        info = observed.recording.info
+        # A run without syncs costs 0 only if chaosctl would have seen them. It sees those of its built-in patterns,
+        # unless they keep their data in a database server.
+        sees_disks = bool(info.pattern) and not uses_database_server(observed.recording)
+        if not syncs_ns and not sees_disks:
+            return []
+        return _cost_per_operation(observed, _count_by_phase(observed, syncs_ns))
+
+
+class MessagesPerElection:
+    """Messages of the election protocol per election that a node won.
+
+    Messages of unsuccessful elections count too.
+    """
+
+    unit: ClassVar[str] = "messages"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.ELECTION_MESSAGES,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
+        message_types = observed.recording.info.election_messages
+        elections_won = len(observed.terms)  # Each term of a leader began with an election that it won.
+        if not message_types or not elections_won:
+            return []
+        traffic = _count_traffic(observed.recording)
+        if traffic is None:
+            return []
+
+        sent_by_type = {message_type: traffic.by_type[message_type] for message_type in message_types}
+        per_election = sum(sent_by_type.values()) / elections_won
+        return [MeasuredValue(per_election, samples=elections_won, extra={"sent": sent_by_type})]
+
+
+class _Traffic(NamedTuple):
+    """How many messages the nodes sent to each other."""
+
+    by_phase: Counter[PhaseName]
+    by_type: Counter[str]
+
+
+@cached_per_recording
+def _count_traffic(recording: Recording) -> _Traffic | None:
+    """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
+    observed = Observed(recording)
+    nodes = frozenset(recording.info.nodes)
+    traffic = _Traffic(by_phase=Counter(), by_type=Counter())
+    has_log = False
+    for row in recording.messages():
+        has_log = True
+        is_between_nodes = row.process != row.dest and row.process in nodes and row.dest in nodes
+        if row.status == "sent" and is_between_nodes:
+            traffic.by_type[row.type] += 1
+            for phase in observed.phases_at(row.time):
+                traffic.by_phase[phase] += 1
+
+    # The nodes of a service are servers that connect to each other directly, so the log lacks their messages.
+    if not has_log or recording.info.is_service:
+        return None
+    return traffic
+
+
+def _cost_per_operation(observed: Observed, counts: Counter[PhaseName]) -> list[MeasuredValue]:
+    """Divide each phase's count by the number of operations that succeeded in that phase."""
+    successes_ns = [call.ended_ns for call in observed.calls if call.outcome == "ok"]
+    successes = _count_by_phase(observed, successes_ns)
+    phases = [phase for phase in PHASES if successes[phase]]
+    return [MeasuredValue(counts[phase] / successes[phase], samples=successes[phase], phase=phase) for phase in phases]
+
+
+def _count_by_phase(observed: Observed, times_ns: list[int]) -> Counter[PhaseName]:
+    return Counter(phase for time_ns in times_ns for phase in observed.phases_at(time_ns))

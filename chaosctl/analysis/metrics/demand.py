@@ -1,0 +1,261 @@
+"""The demand on a system: every operation that clients wanted to send, and where and how much it counts.
+
+All availability and latency numbers, in metrics and in charts, are computed from these *samples*. Each has a phase
+(before, during or after the faults) and, during a partition, a side (the majority or the minority).
+
+An operation is *due* when the workload's schedule says to send it, even if its client is still busy. It is *affected*
+if it got no answer in time, or a slow one. Four rules turn operations into samples:
+
+1. If clients send at a fixed rate, each operation has weight 1. Without a rate, they send as fast as they get answers,
+   and an operation weighs as much as it took. Otherwise a thousand fast refusals would outweigh one long hang.
+2. An operation counts at the time at which it was due. But if a fault starts while it is under way and affects it, it
+   counts for that fault (`Demand.attributed_time_ns`).
+3. An operation that hangs until a fault ends, and is answered then, is no success of the system during that fault
+   (`Demand._make_sample`).
+4. The start of a cluster is no outage. Operations that failed before its first answer are left out.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from statistics import median_low
+from typing import Literal, NamedTuple
+
+from chaosctl.analysis.history.calls import Call, workload_calls
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+
+SLOW_FACTOR = 4
+"""An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
+
+WAITED_FACTOR = 2
+"""An answer after a fault may have waited for its end if it took this many times the slowest answer during it."""
+
+MAX_STARTUP_SHARE = 0.5
+"""A system that gives no answer in this share of the duration is not starting. It is unavailable."""
+
+Result = Literal["ok", "refused", "after-fault", "late", "fail", "info"]
+"""How an operation ended: its outcome, a correct refusal, or an answer only after its fault or after its timeout."""
+
+
+class Slice(NamedTuple):
+    """A selection of operations. An empty string selects all sides, operations or nodes."""
+
+    phase: PhaseName = ALL
+    side: str = ""
+    f: str = ""
+    node: str = ""
+
+    def measured_value(self, value: float, *, samples: int, **extra: object) -> MeasuredValue:
+        """Return a metric's value for this slice."""
+        return MeasuredValue(value, samples, phase=self.phase, side=self.side, f=self.f, node=self.node, extra=extra)
+
+
+class Sample(NamedTuple):
+    """An operation that was due. Without a rate: the part of an operation between two starts or ends of faults."""
+
+    call: Call
+    time_ns: int
+    """When this part of the operation begins."""
+    weight: int
+    """1 with a rate, else the length of this part in nanoseconds."""
+    phase: PhaseName
+    side: str
+    """Empty outside a partition."""
+    outlasted_fault: bool
+    """Whether the answer had to wait for the end of a fault."""
+
+    def is_available(self, selection: Slice) -> bool:
+        """Return whether it counts as a success in a slice.
+
+        An answer that waited for the end of a fault is a success of the whole run, if it came within the timeout. It is
+        no success for the phase `faults`, nor for a side, because a side exists only while its partition lasts.
+        """
+        is_about_fault = selection.phase == FAULTS or bool(selection.side)
+        if is_about_fault and self.outlasted_fault:
+            return False
+        return self.call.is_in_time
+
+
+class Demand:
+    """The samples of one run. Use `demand_of`, which builds them once."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.phases = Phases.of(recording)
+        self.has_rate = not recording.info.is_closed_loop
+        """Whether clients send at a fixed rate. Otherwise each sends its next operation when it has an answer."""
+        all_calls = sorted(workload_calls(recording), key=lambda call: call.due_ns)
+        self.startup_end_ns = _end_of_startup_ns(all_calls, self.phases)
+        """Failures before this time are left out (rule 4)."""
+        self.calls = [call for call in all_calls if call.is_in_time or call.due_ns >= self.startup_end_ns]
+        """The operations that count, in the order in which they were due."""
+
+        self._slow_above_ns_by_f = _slow_latencies(self.calls, self.phases)
+        self._fault_starts = sorted(fault.start_ns for fault in self.phases.faults)
+        self._fault_ends = sorted(fault.end_ns for fault in self.phases.faults if fault.start_ns < fault.end_ns)
+        self._split_times = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
+        """The times at which a long operation is split, because its phase or side may change there."""
+        self._slowest_ns_by_node_and_fault_end = self._slowest_answers_in_faults()
+
+        self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
+        self.by_slice = self._group_by_slice()
+        self._outlasting_indexes = {sample.call.invoked.index for sample in self.samples if sample.outlasted_fault}
+
+    def result_of(self, call: Call) -> Result:
+        """Return how an operation ended. Only "ok" and "refused" are served."""
+        if call.invoked.index in self._outlasting_indexes:
+            return "after-fault"
+        if call.is_in_time:
+            return "ok" if call.outcome == "ok" else "refused"
+        return "late" if call.is_answered else call.outcome
+
+    def is_unserved(self, call: Call) -> bool:
+        """Return whether an operation got no answer in time, or only after its fault."""
+        return not call.is_in_time or call.invoked.index in self._outlasting_indexes
+
+    def is_affected(self, call: Call) -> bool:
+        """Return whether an operation got no answer in time, or a slow one."""
+        return not call.is_in_time or call.elapsed_ns > self._slow_above_ns_by_f[call.invoked.f]
+
+    def attributed_time_ns(self, call: Call) -> int:
+        """Return the time at which an operation counts, which is normally when it was due.
+
+        If it was still within its usual latency when a fault started, and then failed or became slow, it counts at the
+        start of that fault.
+        """
+        fault_ns = _next_after(self._fault_starts, call.due_ns)
+        if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
+            return call.due_ns
+        was_already_slow = fault_ns - call.due_ns > self._slow_above_ns_by_f[call.invoked.f]
+        return call.due_ns if was_already_slow else fault_ns
+
+    def _samples_of(self, call: Call) -> Iterator[Sample]:
+        """Yield the samples of an operation. With a rate, there is exactly one.
+
+        Without a rate, an affected operation is split wherever a fault starts or ends, so that each phase gets its part
+        of a long hang. Of an operation with a normal latency, only the part before the first split counts.
+        """
+        start_ns = self.attributed_time_ns(call)
+        if self.has_rate:
+            yield self._make_sample(call, start_ns, weight=1)
+            return
+
+        first = bisect_right(self._split_times, start_ns)
+        stop = bisect_left(self._split_times, call.ended_ns)
+        for from_ns, until_ns in pairwise([start_ns, *self._split_times[first:stop], call.ended_ns]):
+            if from_ns == start_ns or self.is_affected(call):
+                # Even an operation that took no time needs a weight, or its slice could have a total of 0.
+                yield self._make_sample(call, from_ns, weight=max(1, until_ns - from_ns))
+
+    def _make_sample(self, call: Call, time_ns: int, weight: int) -> Sample:
+        """Return the sample for the part of an operation that starts at `time_ns`, with its phase and side.
+
+        The hard case is an operation that is due during a fault and answered after it. Suppose that a partition heals
+        at 5 s, that the node answered nothing during it, and that answers usually take 2 ms:
+
+        - Due at 4.5 s and answered at 5.001 s: it had to wait for the heal, so it is no success during the fault.
+        - Due at 4.999 s and answered at 5.001 s: it shows nothing about the fault, so it counts after the fault.
+        """
+        phase_time_ns = time_ns
+        outlasted_fault = False
+        fault_end_ns = self._fault_end_after(time_ns)
+        if fault_end_ns is not None and self._may_have_waited_for(call, fault_end_ns):
+            if self.is_affected(call):
+                outlasted_fault = True
+            else:
+                phase_time_ns = fault_end_ns
+
+        phase = self.phases.phase_at(phase_time_ns)
+        side = self.phases.side_at(call.invoked.node, phase_time_ns)
+        return Sample(call, time_ns, weight, phase=phase, side=side or "", outlasted_fault=outlasted_fault)
+
+    def _may_have_waited_for(self, call: Call, fault_end_ns: int) -> bool:
+        """Return whether an answer came after a fault, and took far longer than any from that node during it.
+
+        If the node gave similar answers all through the fault, it was only slow, and did not need the fault to end.
+        """
+        if not call.is_in_time or call.ended_ns < fault_end_ns:
+            return False
+        slowest_in_fault_ns = self._slowest_ns_by_node_and_fault_end[call.invoked.node, fault_end_ns]
+        return call.elapsed_ns > WAITED_FACTOR * slowest_in_fault_ns
+
+    def _fault_end_after(self, time_ns: int) -> int | None:
+        """Return when the next fault ends, if one is active at this time."""
+        return _next_after(self._fault_ends, time_ns) if self.phases.phase_at(time_ns) == FAULTS else None
+
+    def _slowest_answers_in_faults(self) -> defaultdict[tuple[str, int], int]:
+        """Return the highest latency of operations that began and ended during a fault, by node and fault's end."""
+        slowest: defaultdict[tuple[str, int], int] = defaultdict(int)
+        for call in self.calls:
+            end_ns = self._fault_end_after(call.due_ns)
+            if end_ns is not None and call.is_in_time and call.ended_ns < end_ns:
+                key = (call.invoked.node, end_ns)
+                slowest[key] = max(slowest[key], call.elapsed_ns)
+        return slowest
+
+    def _group_by_slice(self) -> dict[Slice, list[Sample]]:
+        """Return the samples of every slice that has some."""
+        # Samples with the same narrowest slice lie in the same wider ones, so group them first.
+        groups: defaultdict[tuple[Slice, bool], list[Sample]] = defaultdict(list)
+        for sample in self.samples:
+            narrowest = Slice(sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node)
+            is_in_grace = sample.time_ns >= self.phases.duration_ns
+            groups[narrowest, is_in_grace].append(sample)
+
+        slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
+        for (narrowest, is_in_grace), samples in groups.items():
+            phases = [narrowest.phase] if is_in_grace else [ALL, narrowest.phase]
+            for selection in slices_of(phases, narrowest.side, narrowest.f, narrowest.node):
+                slices[selection] += samples
+        return dict(slices)
+
+
+@cached_per_recording
+def demand_of(recording: Recording) -> Demand:
+    """Return the demand of a run."""
+    return Demand(recording)
+
+
+def slices_of(phases: Sequence[PhaseName], side: str, f: str, node: str) -> list[Slice]:
+    """Return the slices that contain an operation, the widest first."""
+    slices = []
+    for phase in phases:
+        slices += [Slice(phase), Slice(phase, f=f)]
+        if node:
+            slices += [Slice(phase, node=node), Slice(phase, f=f, node=node)]
+        if side:
+            slices += [Slice(phase, side=side), Slice(phase, side=side, f=f)]
+    return slices
+
+
+def _end_of_startup_ns(calls: Sequence[Call], phases: Phases) -> int:
+    """Return until when failures are due to the start of the cluster: its first answer, or an earlier fault.
+
+    Return 0 if there is nothing to leave out, or if the start took longer than MAX_STARTUP_SHARE allows.
+    """
+    answered_ns = min((call.ended_ns for call in calls if call.is_in_time), default=phases.end_ns)
+    started_ns = min([answered_ns, *(fault.start_ns for fault in phases.faults)])
+    has_failures = any(not call.is_in_time and call.due_ns < started_ns for call in calls)
+    return started_ns if has_failures and started_ns <= MAX_STARTUP_SHARE * phases.duration_ns else 0
+
+
+def _slow_latencies(calls: Sequence[Call], phases: Phases) -> defaultdict[str, int]:
+    """Return for each kind of operation the latency (ns) above which an answer is slow; 0 if none is known."""
+    latencies: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
+    for call in calls:
+        if call.is_in_time and FAULTS not in (phases.phase_at(call.due_ns), phases.phase_at(call.ended_ns)):
+            latencies[call.invoked.f, call.invoked.node].append(call.elapsed_ns)
+
+    slow_ns: defaultdict[str, int] = defaultdict(int)
+    # Healthy nodes differ: a follower has to ask its leader first. So the node with the highest median sets the limit.
+    for (f, _node), node_latencies in latencies.items():
+        slow_ns[f] = max(slow_ns[f], SLOW_FACTOR * median_low(node_latencies))
+    return slow_ns
+
+
+def _next_after(times: Sequence[int], time_ns: int) -> int | None:
+    """Return the first of the sorted times that is later than `time_ns`, if any."""
+    index = bisect_right(times, time_ns)
+    return times[index] if index < len(times) else None

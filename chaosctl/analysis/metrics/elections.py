@@ -1,0 +1,147 @@
+"""Leadership as the nodes reported it: elections, times with two leaders, and the return to one leader.
+
+A *term* is the time in which one node considered itself the leader (`history/leadership.py`). Terms can overlap:
+a leader that is partitioned off does not learn at once that the others have elected a new one.
+"""
+
+from bisect import bisect_right
+from dataclasses import replace
+from operator import attrgetter
+from typing import ClassVar, NotRequired, TypedDict
+
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.leadership import LeaderTerm, known_until_ns, leader_counts_between
+from chaosctl.analysis.history.phases import ALL, FaultPeriod
+from chaosctl.analysis.history.spans import Span, intersect_spans, total_length_ns
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
+from chaosctl.experiment.validation.metric_needs import Feature, MetricNeed
+from chaosctl.support.units import NS_PER_S
+
+
+class Elections:
+    """How often a node became leader."""
+
+    unit: ClassVar[str] = "elections"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a count per phase, from the start of the workload to the end of the grace period."""
+        if observed.recording.info.leader_event is None:
+            return []
+        elections_ns = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
+        return counts_by_phase(observed, elections_ns, samples=1)  # The run is the one sample, so 0 is a value too.
+
+
+class DualLeaderTime:
+    """Time in which two or more nodes considered themselves the leader. Terms can make this harmless."""
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER,)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the total per phase. `all` includes the grace period. A leader that cannot be asked is left out."""
+        if observed.recording.info.leader_event is None:
+            return []
+
+        whole_run = (0, observed.phases.end_ns)
+        # chaosctl polls a real server for its role. A leader that stops answering may still lead, or may have stepped
+        # down. So we measure twice: with terms that end when the answers stop, and with the full terms. We report the
+        # first time, which is certain. If the second is longer, the first is only a lower bound.
+        certain_terms = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
+        certain_spans = _dual_leader_spans(certain_terms, whole_run)
+        possible_spans = _dual_leader_spans(observed.terms, whole_run)
+
+        values = []
+        for phase in PHASES:
+            phase_spans = [whole_run] if phase == ALL else observed.phases.spans(phase)
+            if not phase_spans:
+                continue
+            certain_ns = total_length_ns(intersect_spans(certain_spans, phase_spans))
+            possible_ns = total_length_ns(intersect_spans(possible_spans, phase_spans))
+            value = MeasuredValue(certain_ns / NS_PER_S, samples=1, phase=phase)
+            if certain_ns < possible_ns:
+                value.mark_as_lower_bound()
+            values.append(value)
+        return values
+
+
+class LeaderConvergenceTime:
+    """Time from the end of a partition until exactly one node considers itself the leader.
+
+    `extra.each` lists for each partition the remaining leader and the nodes that stepped down. If two nodes or none led
+    until the next partition or the end of the run, the time is a lower bound (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER, Feature.PARTITION)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the longest time; nothing if no partition ended."""
+        phases = observed.phases
+        healed_partitions = [fault for fault in phases.faults if fault.row.cuts and fault.end_ns < phases.end_ns]
+        if not healed_partitions or observed.recording.info.leader_event is None:
+            return []
+
+        convergences = [_convergence_after(observed, partition) for partition in healed_partitions]
+        slowest = max(convergences, key=lambda convergence: convergence["seconds"])
+        value = MeasuredValue(slowest["seconds"], samples=len(convergences), extra={"each": convergences})
+        if slowest.get("at_least"):
+            value.mark_as_lower_bound()
+        return [value]
+
+
+def _dual_leader_spans(terms: list[LeaderTerm], within: Span) -> list[Span]:
+    """Return when more than one node led."""
+    return [(count.start_ns, count.end_ns) for count in leader_counts_between(terms, *within) if count.leaders > 1]
+
+
+class _Convergence(TypedDict):
+    """An entry of `extra.each`. It has `leader` if exactly one remained, otherwise `at_least`."""
+
+    fault: str
+    seconds: float
+    stepped_down: list[str]
+    leader: NotRequired[str]
+    at_least: NotRequired[bool]
+
+
+def _convergence_after(observed: Observed, partition: FaultPeriod) -> _Convergence:
+    """Return how long after a partition one leader remained, which one, and which nodes stepped down."""
+    terms = observed.terms
+    healed_ns = partition.end_ns
+    until_ns = _next_disruption_ns(observed, healed_ns)
+    counts = leader_counts_between(terms, healed_ns, until_ns)
+    # One leader may be followed by two again. The nodes have converged when the last time with two or none ends.
+    converged_ns = max((count.end_ns for count in counts if count.leaders != 1), default=healed_ns)
+
+    stepped_down = {term.node for term in terms if term.is_over and healed_ns < term.end_ns <= converged_ns}
+    entry = _Convergence(
+        fault=partition.row.name,
+        seconds=(converged_ns - healed_ns) / NS_PER_S,
+        stepped_down=sorted(stepped_down),
+    )
+    if converged_ns == until_ns:  # They had not converged when we stopped looking.
+        entry["at_least"] = True
+    else:
+        entry["leader"] = next(term.node for term in terms if term.start_ns <= converged_ns < term.end_ns)
+    return entry
+
+
+def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:
+    """Return from when a healed partition is no longer the cause of changes in leadership.
+
+    That is the next partition, the next fault that starts under a single leader, or the end of the run. Another
+    fault that starts under two leaders or none does not count, because the nodes are still recovering from this one.
+    """
+    faults = observed.phases.faults
+    for fault in faults[bisect_right(faults, healed_ns, key=attrgetter("start_ns")) :]:
+        leader_count = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
+        if fault.row.cuts or leader_count == 1:
+            return min(fault.start_ns, observed.phases.end_ns)
+    return observed.phases.end_ns

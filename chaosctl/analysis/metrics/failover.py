@@ -1,0 +1,186 @@
+"""How fast nodes detect a failure and replace their leader.
+
+    fault hits the leader      first suspicion or election      new leader
+    |───── detect-time ────────|                                |
+    |───── takeover-time ───────────────────────────────────────|
+
+A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or leaves it without a
+majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
+
+`detect-time` also covers failure detectors, which have no leader. Each *monitor* watches other nodes, and the time runs
+from a node's crash until the monitor suspects it.
+"""
+
+from collections.abc import Iterator
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.history.event_types.elections import Suspected
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.leadership import LeaderTerm, leader_at
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.records import FaultRow
+from chaosctl.analysis.history.spans import clip_span
+from chaosctl.analysis.history.suspicions import watches_of
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
+from chaosctl.experiment.validation.metric_needs import AnyOf, Feature, MetricNeed
+from chaosctl.support.units import NS_PER_S
+
+SILENCING_FAULTS = ("crash", "pause", "partition")
+"""The kinds of fault that stop all of a leader's heartbeats."""
+
+
+class DetectTime:
+    """Time from a fault that hit the leader until a node suspects it or starts an election. The longest counts.
+
+    For `failure-detector`, it is the time from a crash until a monitor suspects the node for good (T_D). If a monitor
+    never did and the node stayed down, the time is a lower bound (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.FAULT, AnyOf(events=("suspected", "election_started")))
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the longest time; nothing if there was nothing to detect."""
+        detections = list(_crash_detections(observed))
+        if detections:  # The nodes are failure detectors.
+            mean_s = sum(detection.seconds for detection in detections) / len(detections)
+            return [longest_duration(detections, mean_s=mean_s)]
+        return _longest_reaction(list(_leader_detections(observed)))
+
+
+class TakeoverTime:
+    """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
+
+    The longest counts, and `extra.each` lists all. Faults that the leader survived do not count. If no node took over,
+    the time is a lower bound (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ()
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER, Feature.FAULT)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the longest time; nothing if no fault ended a leader's term."""
+        takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
+        return _longest_reaction([takeover for takeover in takeovers if takeover is not None])
+
+
+class _Reaction(NamedTuple):
+    """A fault, and the time from its start until it was detected or a node took over."""
+
+    fault: FaultPeriod
+    interval: Interval
+
+
+def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
+    """Yield the time from each fault that hit a leader to the first suspicion or election, if there was one."""
+    elections_ns = [row.time for row in observed.events("became_candidate", "election_started")]
+    suspicions = events_of(observed.recording, Suspected)
+    for term, faults in _faults_by_term(observed):
+        takeover = _takeover_after(observed, term, faults)
+        reactions_ns = elections_ns + [event.time for event in suspicions if event.of == term.node]
+        for fault in faults:
+            if takeover is not None and takeover.fault is fault:
+                until_ns = takeover.interval.end_ns
+            else:
+                # The leader survived this fault. A reaction after its end, or after the start of the next fault,
+                # probably has another cause.
+                later_starts = [other.start_ns for other in faults if other.start_ns > fault.start_ns]
+                until_ns = min([fault.end_ns, *later_starts])
+            detections_ns = [time_ns for time_ns in reactions_ns if fault.start_ns < time_ns <= until_ns]
+            if detections_ns:
+                yield _Reaction(fault, Interval(fault.start_ns, min(detections_ns)))
+
+
+def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[FaultPeriod]]]:
+    """Yield each term whose leader was hit by faults, with these faults in order."""
+    nodes = observed.recording.info.nodes
+    faults_with_terms = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.faults]
+    for term in observed.terms:
+        during_term = [fault for fault, current_term in faults_with_terms if current_term is term]
+        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term.node, nodes)]
+        if hitting_faults:
+            yield term, hitting_faults
+
+
+def _hits_leader(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
+    """Return whether a fault targets the leader, or leaves it without a majority."""
+    if row.cuts:  # A partition, given as its blocked links. A link that is blocked in either direction is useless.
+        leader_links = [link for link in row.cuts if leader in link]
+        unreachable = set().union(*leader_links) - {leader}
+    elif row.groups:  # A partition, given as the groups of nodes that still reach each other.
+        other_groups = [group for group in row.groups if leader not in group]
+        unreachable = set().union(*other_groups)
+    else:
+        return leader in row.targets
+    reachable_count = len(nodes) - len(unreachable.intersection(nodes))
+    return 2 * reachable_count <= len(nodes)
+
+
+def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
+    """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
+    later_terms_ns = [other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns]
+    if not later_terms_ns and not term.is_over:
+        return None  # The leader survived all faults.
+    # A leader that is cut off may not notice that it was replaced. For us, its term ends when the next one starts.
+    cause = _fault_that_ended_term(observed, faults, ended_ns=min([term.end_ns, *later_terms_ns]))
+    if cause is None:
+        return None
+    next_leader_ns = min(later_terms_ns, default=None)
+    return _Reaction(cause, observed.interval(cause.start_ns, next_leader_ns))
+
+
+def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_ns: int) -> FaultPeriod | None:
+    """Return which of the faults that hit a leader explains the end of its term, if any.
+
+    The recording does not say why a term ended, so we take the most likely cause, in this order:
+
+    1. The earliest fault that silenced the leader and was still active.
+    2. The latest fault, even if it ended up to one client timeout ago, because an election that it set off takes time.
+       It does not count if another fault has started since its end.
+    3. The latest fault that was still active, such as a long delay of messages.
+    """
+    started_faults = [fault for fault in faults if fault.start_ns <= ended_ns]
+    active_faults = [fault for fault in started_faults if ended_ns <= fault.end_ns]
+    for fault in active_faults:
+        if fault.row.kind in SILENCING_FAULTS:
+            return fault
+
+    latest_fault = started_faults[-1]
+    is_recent = ended_ns <= latest_fault.end_ns + observed.recording.info.timeout * NS_PER_S
+    is_superseded = any(latest_fault.end_ns < other.start_ns <= ended_ns for other in observed.phases.faults)
+    if is_recent and not is_superseded:
+        return latest_fault
+    return active_faults[-1] if active_faults else None
+
+
+def _longest_reaction(reactions: list[_Reaction]) -> list[MeasuredValue]:
+    """Return the longest reaction time, with all reactions in `extra.each`."""
+    if not reactions:
+        return []
+    entries = []
+    for fault, interval in reactions:
+        entry = {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
+        if interval.is_open:
+            entry["at_least"] = True
+        entries.append(entry)
+    return [longest_duration([reaction.interval for reaction in reactions], each=entries)]
+
+
+def _crash_detections(observed: Observed) -> Iterator[Interval]:
+    """Yield how long each failure detector took for each crash, except where the node restarted first."""
+    for watch in watches_of(observed.recording):
+        # A monitor that was itself down for a part of the time had no fair chance to detect the crash.
+        fully_watched = [span for span in watch.down if clip_span(span, watch.watching) == [span]]
+        for down_ns, up_ns in fully_watched:
+            # Only the suspicion that lasts until the restart counts. An earlier one was withdrawn.
+            since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
+            if since_ns is not None:
+                yield observed.interval(down_ns, since_ns)
+            elif up_ns >= observed.phases.duration_ns:
+                # The node stayed down for the rest of the experiment's duration, and the monitor never noticed.
+                yield Interval(down_ns, up_ns, is_open=True)

@@ -1,0 +1,83 @@
+"""How often failure detectors suspect a node that is running.
+
+The metrics follow Chen, Toueg and Aguilera, "On the Quality of Service of Failure Detectors" (2002), whose symbols
+the docstrings give. Their third metric, the detection time, is `detect-time` in failover.py.
+
+A *monitor* is a node that watches others, and *suspects* those that it believes to have crashed. To suspect a node
+that runs is a *mistake*, even if that node is paused or partitioned off.
+"""
+
+from collections.abc import Iterator
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
+from chaosctl.analysis.history.suspicions import watches_of
+from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
+from chaosctl.experiment.validation.metric_needs import AnyOf, Feature, MetricNeed
+from chaosctl.support.units import NS_PER_S
+
+
+class MistakeRate:
+    """How often per second a monitor wrongly starts to suspect a running node (1 / T_MR). Mean over all pairs."""
+
+    unit: ClassVar[str] = "1/s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.PATTERN, AnyOf(workloads=("suspects",)))
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a rate per phase; nothing without monitors."""
+        values = []
+        for totals in _totals_by_phase(observed):
+            per_second = totals.mistakes * NS_PER_S / totals.watched_ns
+            values.append(MeasuredValue(per_second, samples=1, phase=totals.phase, extra={"mistakes": totals.mistakes}))
+        return values
+
+
+class QueryAccuracy:
+    """Share of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
+
+    The mean duration of a mistake (T_M) is (1 - `query-accuracy`) / `mistake-rate`.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "higher"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.PATTERN, AnyOf(workloads=("suspects",)))
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share per phase; nothing without monitors."""
+        return [
+            MeasuredValue(1 - totals.wrong_ns / totals.watched_ns, samples=1, phase=totals.phase)
+            for totals in _totals_by_phase(observed)
+        ]
+
+
+class _PhaseTotals(NamedTuple):
+    """Sums over all pairs of a monitor and a watched node, for the time in which both were running."""
+
+    phase: PhaseName
+    watched_ns: int
+    wrong_ns: int
+    """The part of that time in which the monitor suspected the node."""
+    mistakes: int
+    """The number of suspicions that began in that time."""
+
+
+def _totals_by_phase(observed: Observed) -> Iterator[_PhaseTotals]:
+    """Yield the sums of each phase in which a monitor watched a running node."""
+    watches = watches_of(observed.recording)
+    for phase in PHASES:
+        watched_ns = 0
+        wrong_ns = 0
+        mistakes = 0
+        for watch in watches:
+            running_spans = watch.both_running(observed.phases.spans(phase))
+            watched_ns += total_length_ns(running_spans)
+            wrong_ns += total_length_ns(intersect_spans(watch.suspecting, running_spans))
+            beginnings = [(since_ns, since_ns + 1) for since_ns, _ in watch.suspecting]
+            mistakes += len(intersect_spans(beginnings, running_spans))
+        if watched_ns:
+            yield _PhaseTotals(phase, watched_ns, wrong_ns, mistakes)

@@ -1,0 +1,188 @@
+"""What a metric is, and the building blocks that most metrics share.
+
+A metric is a class with a method `measure`. It gets the finished run as an `Observed`, and returns one `MeasuredValue`
+for each part of the run that it can measure. The usual parts are the *phases*:
+
+    |--------------- duration ---------------|-- grace period --|
+    |   before   |   faults   |              after              |
+    |------------------ all -----------------|
+
+Faults happen during the experiment's `duration`. In the *grace period*, clients go on without faults so that the system
+can recover. Rates and shares for `all` leave that period out, because a longer one would make them look better.
+
+Most metrics collect their observations, and pass them to one of three functions:
+
+- `counts_by_phase` takes times, such as those of elections.
+- `shares_by_phase` takes `Observation`s, such as reads that were stale or not.
+- `longest_duration` takes `Interval`s, such as those from a crash to the next leader.
+
+Each value also says on how many observations it rests: its *samples*.
+"""
+
+from collections import Counter
+from functools import cached_property
+from typing import ClassVar, Literal, NamedTuple, Protocol
+
+from chaosctl.analysis.history.calls import Call, workload_calls
+from chaosctl.analysis.history.events import node_events
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
+from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import EventRow
+from chaosctl.support.units import NS_PER_S
+
+PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
+
+Direction = Literal["higher", "lower", ""]
+"""Which values of a metric are better. It is empty for a count that is neither good nor bad."""
+
+Dimension = Literal["phase", "side", "f", "node"]
+"""What a metric can be broken down by: the phase, the side of a partition, the operation, or the node."""
+
+
+class Metric(Protocol):
+    """What a metric class must have. `chaosctl list` prints its docstring.
+
+    Three more class attributes are optional:
+
+    - `needs`: what an experiment must have for this metric, such as a leader (see `MetricNeed`).
+    - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
+    - `depends_on_time`: False if a slow machine cannot make the value worse in a correct system, as with lost writes.
+
+    `chaosctl validate` uses the first two to reject a threshold that could never have a value.
+    """
+
+    unit: ClassVar[str]
+    """Such as "s", "share" or "messages"."""
+    better: ClassVar[Direction]
+    dimensions: ClassVar[tuple[Dimension, ...]]
+
+    def measure(self, observed: "Observed") -> list[MeasuredValue]:
+        """Return the metric's values; an empty list if the run cannot show it."""
+
+
+class Observed:
+    """A recording with its phases: the input of every metric."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.phases = Phases.of(recording)
+
+    @cached_property
+    def calls(self) -> list[Call]:
+        """The operations of the workload, in order of invocation, without the reads of the final state."""
+        return workload_calls(self.recording)
+
+    @cached_property
+    def terms(self) -> list[LeaderTerm]:
+        """Each period in which a node considered itself the leader; empty if the system has no leader."""
+        return terms_of(self.recording)
+
+    def phases_at(self, time_ns: int) -> tuple[PhaseName, ...]:
+        """Return the phases in whose rates and shares a time counts.
+
+        That is its own phase and `all`. In the grace period it is only its own phase, and outside the run it is none.
+        """
+        if not 0 <= time_ns < self.phases.end_ns:
+            return ()
+        phase = self.phases.phase_at(time_ns)
+        return (ALL, phase) if time_ns < self.phases.duration_ns else (phase,)
+
+    def interval(self, start_ns: int, end_ns: int | None) -> "Interval":
+        """Return the interval between two times. If `end_ns` is None, it is open and lasts until the run ends.
+
+        An end before the start gives an empty interval, as when a node was already suspected before it crashed.
+        """
+        if end_ns is None:
+            return Interval(start_ns, max(start_ns, self.phases.end_ns), is_open=True)
+        return Interval(start_ns, max(start_ns, end_ns))
+
+    def events(self, *names: str) -> list[EventRow]:
+        """Return the events with these names as raw rows. To read an event's own fields, use `events_of` instead."""
+        return node_events(self.recording, *names)
+
+
+class Interval(NamedTuple):
+    """How long something took. If it `is_open`, it had not finished at `end_ns`."""
+
+    start_ns: int
+    end_ns: int
+    is_open: bool = False
+
+    @property
+    def seconds(self) -> float:
+        """The length."""
+        return (self.end_ns - self.start_ns) / NS_PER_S
+
+    def within(self, start_ns: int, end_ns: int) -> "Interval":
+        """Return the part between two times, which may be empty."""
+        start_ns = max(start_ns, self.start_ns)
+        end_ns = min(end_ns, self.end_ns)
+        if start_ns >= end_ns:
+            return Interval(start_ns, start_ns)
+        return Interval(start_ns, end_ns, self.is_open)
+
+
+class Observation(NamedTuple):
+    """One sample of a share. For the share of stale reads, it is a read, and a hit is a stale one."""
+
+    time_ns: int
+    is_hit: bool
+
+
+def longest_duration(
+    intervals: list[Interval], phase: PhaseName = ALL, node: str = "", **extra: object
+) -> MeasuredValue:
+    """Return the length of the longest interval in seconds. There must be at least one.
+
+    If that interval is open, its true length is unknown, and the value is marked as a lower bound. `phase`, `node` and
+    `extra` only label the value. They do not select intervals.
+    """
+    # If an open and a closed interval are equally long, the open one wins, because it may have lasted longer.
+    longest = max(intervals, key=lambda interval: (interval.seconds, interval.is_open))
+    value = MeasuredValue(longest.seconds, samples=len(intervals), phase=phase, node=node, extra=extra)
+    if longest.is_open:
+        value.mark_as_lower_bound()
+    return value
+
+
+def counts_by_phase(
+    observed: Observed, times_ns: list[int], samples: int, *, is_lower_bound: bool = False
+) -> list[MeasuredValue]:
+    """Return how many of the times fall into each phase. Unlike a share, the count for `all` covers the whole run.
+
+    `samples` is the number of chances that the event had, such as all writes when we count the lost ones. If there was
+    no chance, a count of 0 would mean nothing, and the result is empty.
+    """
+    if not samples:
+        return []
+    counts = Counter(observed.phases.phase_at(time_ns) for time_ns in times_ns)
+    counts[ALL] = len(times_ns)
+
+    values = []
+    for phase in PHASES:
+        run_has_phase = bool(observed.phases.spans(phase))
+        if run_has_phase or counts[phase]:
+            value = MeasuredValue(counts[phase], samples=samples, phase=phase)
+            if is_lower_bound:
+                value.mark_as_lower_bound()
+            values.append(value)
+    return values
+
+
+def shares_by_phase(observed: Observed, observations: list[Observation], side: str = "") -> list[MeasuredValue]:
+    """Return the share of hits for each phase that has observations. `side` only labels the values."""
+    totals = Counter[str]()
+    hits = Counter[str]()
+    for time_ns, is_hit in observations:
+        for phase in observed.phases_at(time_ns):
+            totals[phase] += 1
+            if is_hit:
+                hits[phase] += 1
+
+    return [
+        MeasuredValue(hits[phase] / totals[phase], samples=totals[phase], phase=phase, side=side)
+        for phase in PHASES
+        if totals[phase]
+    ]

@@ -1,0 +1,150 @@
+"""Distributed transactions: how long participants were blocked, and what was aborted.
+
+In two-phase commit, a participant that has *prepared* its part must wait for the decision. Until then it is *in doubt*.
+
+    prepared                        committed or aborted
+    |---------- in-doubt-time ----------|
+
+Events name a transaction by `gid`, its global ID. `transfers.py` measures what readers saw of unfinished transactions.
+"""
+
+from collections import Counter, defaultdict
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.history.event_types.transactions import Decided, HeuristicDecision, Presumed, StepRefused
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.transactions import transactions_of
+from chaosctl.analysis.metrics.metric import (
+    PHASES,
+    Dimension,
+    Direction,
+    Interval,
+    Observed,
+    longest_duration,
+)
+from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.support.units import NS_PER_S
+
+UNKNOWN_CAUSE = "untold"
+"""The cause of an abort for which the node reported none."""
+
+ABORT_CAUSES = (
+    "business-refusal",
+    "lock-timeout",
+    "participant-timeout",
+    "participant-error",
+    "broker-unavailable",
+    "check-back",
+    "coordinator-recovery",
+    "heuristic-decision",
+    UNKNOWN_CAUSE,
+)
+
+
+class InDoubtTime:
+    """Time in which a participant was prepared but did not know the outcome. The longest counts.
+
+    `extra.total` is the sum. If a participant was in doubt until the end of the run, the time is a lower bound
+    (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("node",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return the longest time overall and per node; nothing if no transaction was prepared."""
+        all_doubts: list[Interval] = []
+        doubts_by_node: defaultdict[str, list[Interval]] = defaultdict(list)
+        for transaction in transactions_of(observed.recording).values():
+            for node, branch in transaction.branches.items():
+                if branch.doubt is None:
+                    continue
+                prepare, outcome = branch.doubt
+                doubt = observed.interval(prepare.time, outcome.time if outcome else None)
+                all_doubts.append(doubt)
+                doubts_by_node[node].append(doubt)
+        if not all_doubts:
+            return []
+
+        values = [longest_duration(all_doubts, total=_total_seconds(all_doubts))]
+        for node, doubts in sorted(doubts_by_node.items()):
+            values.append(longest_duration(doubts, node=node, total=_total_seconds(doubts)))
+        return values
+
+
+def _total_seconds(intervals: list[Interval]) -> float:
+    return sum(interval.end_ns - interval.start_ns for interval in intervals) / NS_PER_S
+
+
+class AbortRate:
+    """Share of decided transactions that were aborted, by cause.
+
+    `extra.type` names a cause, and `extra.transactions` counts its aborts. Transfers that an outbox's receiver refused
+    count too. The causes are:
+
+    - `business-refusal`: insufficient funds, or sold out.
+    - `lock-timeout`: a wait for a lock took too long, as in a deadlock.
+    - `participant-timeout`: a participant did not vote or answer in time.
+    - `participant-error`: a participant's database reported an error.
+    - `broker-unavailable`: the message broker was unavailable.
+    - `check-back`: the broker asked for the outcome before the local transaction had ended.
+    - `coordinator-recovery`: the coordinator crashed before it had decided (presumed abort).
+    - `heuristic-decision`: an operator forced the abort.
+    """
+
+    types: ClassVar[tuple[str, ...]] = ABORT_CAUSES
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("decided",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share for each phase with decisions, and one for each cause that occurred."""
+        decisions = _first_decisions(observed)
+        causes = sorted({decision.abort_cause for decision in decisions if decision.abort_cause is not None})
+
+        values = []
+        for phase in PHASES:
+            phase_decisions = [decision for decision in decisions if phase in observed.phases_at(decision.time_ns)]
+            if not phase_decisions:
+                continue
+            total = len(phase_decisions)
+            aborts = Counter(decision.abort_cause for decision in phase_decisions if decision.abort_cause is not None)
+            values.append(MeasuredValue(aborts.total() / total, samples=total, phase=phase))
+            for cause in causes:
+                extra = {"type": cause, "transactions": aborts[cause]}
+                values.append(MeasuredValue(aborts[cause] / total, samples=total, phase=phase, extra=extra))
+        return values
+
+
+class _Decision(NamedTuple):
+    time_ns: int
+    abort_cause: str | None
+    """None for a commit."""
+
+
+def _first_decisions(observed: Observed) -> list[_Decision]:
+    """Return one decision for each transaction: the first that its coordinator made.
+
+    If the coordinator made none, we take the one that an operator forced (heuristic) or that a node presumed.
+    """
+    decisions: dict[str, _Decision] = {}
+    recording = observed.recording
+    by_precedence = (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed))
+    for event in by_precedence:
+        if event.gid in decisions:
+            continue
+        if event.decision == "abort":
+            decisions[event.gid] = _Decision(event.time, abort_cause=event.cause or UNKNOWN_CAUSE)
+        else:
+            decisions[event.gid] = _Decision(event.time, abort_cause=None)
+
+    # With an outbox, the sender commits first and the receiver may refuse later. That transfer counts as aborted.
+    for refusal in events_of(recording, StepRefused):
+        decision = decisions.get(refusal.gid)
+        if decision is not None and decision.abort_cause is None:
+            decisions[refusal.gid] = decision._replace(abort_cause=refusal.cause or UNKNOWN_CAUSE)
+    return list(decisions.values())

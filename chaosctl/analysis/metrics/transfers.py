@@ -1,0 +1,147 @@
+"""How often readers saw a transfer that was only partly done, or one that was undone later.
+
+A *transfer* moves money between accounts on different nodes, and an *audit* reads the balances. Here a transfer commits
+on n1, cannot go on, and is undone by a later transaction, its *compensation*:
+
+    commit on n1                      compensation on n1
+    |---------------- exposure ----------------|
+             |-- audit through n1 --|
+
+An audit that lies wholly inside such an *exposure* of its node has certainly seen a state that did not last. The two
+metrics differ in when an exposure ends: with the transfer's last commit, or with the first one of its compensation.
+
+Fractured reads are defined in Bailis et al., "Scalable Atomic Visibility with RAMP Transactions" (2014), section 3.1.
+Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995).
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
+from typing import ClassVar, NamedTuple
+
+from chaosctl.analysis.history.calls import Call, successful_calls
+from chaosctl.analysis.history.event_types.transactions import Committed
+from chaosctl.analysis.history.events import was_emitted
+from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.history.transactions import transactions_of, transfer_id_of
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observation, Observed, shares_by_phase
+from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+
+
+class FracturedReads:
+    """Share of audits that saw a part of a transfer without another part."""
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share for each phase with audits."""
+        if not _reports_transactions(observed):
+            return []
+        exposures = []
+        for transfer in transfers_of(observed):
+            exposures += _exposures_of(transfer, until_ns=transfer.partly_committed.end_ns)
+        return _share_of_exposed_audits(observed, exposures)
+
+
+class DirtyReads:
+    """Share of audits that saw a transfer which was undone later."""
+
+    depends_on_time: ClassVar[bool] = False
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share for each phase with audits."""
+        if not _reports_transactions(observed):
+            return []
+        exposures = []
+        for transfer in transfers_of(observed):
+            if transfer.undone_ns is not None:
+                exposures += _exposures_of(transfer, until_ns=transfer.undone_ns)
+        return _share_of_exposed_audits(observed, exposures)
+
+
+class Transfer(NamedTuple):
+    """A transfer that at least one node committed."""
+
+    commits: list[Committed]
+    """Its own, and those of its compensation."""
+    partly_committed: Interval
+    """From the first of these commits to the last."""
+    undone_ns: int | None
+    """When its compensation first committed; None if it has none."""
+
+
+def transfers_of(observed: Observed) -> Iterator[Transfer]:
+    """Yield each transfer that a node committed."""
+    transactions = transactions_of(observed.recording)
+    for global_id, transaction in transactions.items():
+        commits = transaction.events_of_type(Committed)
+        is_compensation_or_repair = transfer_id_of(global_id) != global_id
+        if is_compensation_or_repair or not commits:
+            continue
+        compensation = transactions.get(f"{global_id}/back")
+        compensating_commits = compensation.events_of_type(Committed) if compensation else []
+
+        times_ns = [event.time for event in commits + compensating_commits]
+        is_committed_everywhere = transaction.participants <= {event.node for event in commits}
+        # A transfer that neither committed everywhere nor was undone stays partial until the end of the run.
+        completed_ns = max(times_ns) if compensating_commits or is_committed_everywhere else None
+        yield Transfer(
+            commits=commits + compensating_commits,
+            partly_committed=observed.interval(min(times_ns), completed_ns),
+            undone_ns=min((event.time for event in compensating_commits), default=None),
+        )
+
+
+def _reports_transactions(observed: Observed) -> bool:
+    return was_emitted(observed.recording, "committed", "decided")
+
+
+class _Exposure(NamedTuple):
+    """A time in which a node showed a state that did not last."""
+
+    node: str
+    span: Span
+
+
+def _exposures_of(transfer: Transfer, until_ns: int) -> list[_Exposure]:
+    """Return an exposure from each of the transfer's commits before `until_ns`."""
+    return [_Exposure(commit.node, (commit.time, until_ns)) for commit in transfer.commits if commit.time < until_ns]
+
+
+def _share_of_exposed_audits(observed: Observed, exposures: list[_Exposure]) -> list[MeasuredValue]:
+    """Return for each phase the share of audits that lie wholly inside one exposure of their node."""
+    spans_by_node: defaultdict[str, list[Span]] = defaultdict(list)
+    for node, span in exposures:
+        spans_by_node[node].append(span)
+    indexes_by_node = {node: _SpanIndex(spans) for node, spans in spans_by_node.items()}
+
+    observations = []
+    for audit in successful_calls(observed.recording, "audit"):
+        if not audit.invoked.final:
+            index = indexes_by_node.get(audit.invoked.node)
+            is_exposed = index is not None and index.encloses(audit)
+            observations.append(Observation(audit.invoked.time, is_hit=is_exposed))
+    return shares_by_phase(observed, observations)
+
+
+class _SpanIndex:
+    """Finds out in logarithmic time whether one of many overlapping spans encloses a call."""
+
+    def __init__(self, spans: Iterable[Span]) -> None:
+        by_start = sorted(spans)
+        self._starts_ns = [start_ns for start_ns, _ in by_start]
+        self._latest_ends_so_far_ns = list(accumulate((end_ns for _, end_ns in by_start), max))
+
+    def encloses(self, call: Call) -> bool:
+        # Of the spans that began before the call, only the one that ends last matters.
+        begun_count = bisect_right(self._starts_ns, call.invoked.time)
+        return begun_count > 0 and call.ended_ns < self._latest_ends_so_far_ns[begun_count - 1]

@@ -1,0 +1,170 @@
+"""The usual reasons for an untested check or run, each with the change to the experiment that gives a result.
+
+A check that has nothing to compare calls one of the functions here, such as `too_few_operations`. It passes its own
+sentence (`why`) and its counts, and gets an unknown result that ends with the advice:
+
+    Clients sent no read. Set duration = "20s".
+
+Advice follows from what the run shows. A longer run does not help a script, and a longer timeout does not help an
+operation that a node refuses. tests/verdict/test_advice.py follows each kind of advice, and expects a result.
+
+The second half of the module has single sentences and clauses, from which other modules build their own reasons.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.event_types.runner import NeverAsked
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S
+from chaosctl.support.units import NS_PER_S
+from chaosctl.support.user_code import is_user_file
+
+EXTENSION_FACTOR = 4
+"""Advice to extend a time multiplies it by this much, so that one more try is usually enough."""
+
+SLOW_SYSTEM_HEADROOM = 5
+"""`timeout_advice` multiplies the timeout of clients by this much, in case the system works but is slow."""
+
+ENOUGH_OPERATIONS = 200
+"""If so many answers gave a check nothing to compare, the workload lacks something, and a longer run will too."""
+
+MOSTLY = 0.9
+"""If this share of the failures coincides with faults, the advice is about the faults."""
+
+REMOVE_CHECK_ADVICE = "Remove this check from expect.checks."
+
+MAX_ERROR_CHARS = 200
+"""How much of a node's error message a reason quotes."""
+
+
+# Unknown results of checks.
+
+
+def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the operations which the check compares did not occur. Advise how to get them."""
+    return _untested_with_advice(recording, why, advice_for_more_operations(recording), counts)
+
+
+def too_few_answers(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that answers are missing. Advise how to get them."""
+    advice = advice_on_failures(recording, calls_of(recording)) or advice_for_more_operations(recording)
+    return _untested_with_advice(recording, why, advice, counts)
+
+
+def too_few_final_reads(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the final reads, with which clients read the state at the end of a run, got too few answers.
+
+    A workload that the user wrote may not send any final reads.
+    """
+    final_reads = [call for call in calls_of(recording) if call.invoked.final]
+    if is_user_file(recording.info.workload) and not final_reads:
+        advice = f"In {recording.info.workload}, let `final()` return reads with `final=True`."
+        return _untested_with_advice(recording, "The workload sent no final reads.", advice, counts)
+    if advice := advice_on_failures(recording, final_reads):
+        return _untested_with_advice(recording, why, advice, counts)
+    if not any(call.outcome == "ok" for call in workload_calls(recording)):  # Then there may be no key to read.
+        return too_few_operations(recording, why, **counts)
+    return not_applicable(recording, why, **counts)
+
+
+def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the system was still at work during the final reads. Advise a longer wait before them."""
+    # The recording does not store `settle`, the length of that wait. So we measure from the end of the load.
+    wait_start_ns = recording.info.end_ns
+    first_read_ns = next((row.time for row in recording.operations if row.final), wait_start_ns)
+    settle_s = max(1, (first_read_ns - wait_start_ns) / NS_PER_S)  # At least 1 s: a multiple of 0 would be no advice.
+    return _untested_with_advice(recording, why, f'Set settle = "{math.ceil(EXTENSION_FACTOR * settle_s)}s".', counts)
+
+
+def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the check does not fit this system or workload."""
+    return _untested_with_advice(recording, why, REMOVE_CHECK_ADVICE, counts)
+
+
+# Sentences for the reasons of checks and runs.
+
+
+def advice_for_more_operations(recording: Recording, f: str | None = None) -> str:
+    """Return what to change so that more operations get an answer. With `f`, that operation must be sent more often."""
+    info = recording.info
+    calls = workload_calls(recording)
+    answer_count = sum(call.is_answered for call in calls)
+    if info.is_scripted:
+        return "Add operations to workload.script."
+    if not calls:
+        return f"Set workload.rate = {math.ceil(ENOUGH_OPERATIONS * NS_PER_S / max(info.end_ns, NS_PER_S))}."
+    if not answer_count and (advice := advice_on_failures(recording, calls)):
+        return advice
+    if answer_count >= ENOUGH_OPERATIONS and f is None:
+        return "A longer run will not help: change workload.options or the faults, or do without this check."
+
+    # Aim for twice the need, because clients choose operations at random.
+    factor = max(EXTENSION_FACTOR, 2 * ENOUGH_OPERATIONS / len(calls))
+    # Faults may last as long as `duration` does. If they stop most operations, only time without them helps.
+    key = "duration" if 2 * answer_count > len(calls) else "grace"
+    return f'Set {key} = "{math.ceil(factor * info.end_ns / NS_PER_S)}s".'
+
+
+def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
+    """Return what to change so that the failed ones among these calls succeed, or "" if none failed."""
+    failures = [call for call in calls if call.outcome != "ok" and not call.is_answered]
+    if not failures:
+        return ""
+    info = recording.info
+    faults_start_ns = min((row.time for row in recording.faults if row.phase == "applied"), default=info.load_end_ns)
+    count_in_faults = sum(call.ended_ns > faults_start_ns and call.invoked.time < info.load_end_ns for call in failures)
+    if recording.faults and count_in_faults > MOSTLY * len(failures):
+        # The faults may explain every failure, so the system needs requests without them.
+        if info.is_scripted:
+            return "Add operations to workload.script after the faults."
+        return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.recovery))}s".'
+
+    [(error, _)] = Counter(call.error or "net-timeout" for call in failures).most_common(1)
+    if error == "net-timeout":
+        return timeout_advice(recording)
+    return f"Remove the cause of the error {error}."
+
+
+def timeout_advice(recording: Recording) -> str:
+    """Return the advice for operations that timed out, where the system may be merely slow."""
+    timeout_s = max(SLOW_SYSTEM_HEADROOM * recording.info.timeout, CLIENT_TIMEOUT_S)
+    return f'If answers take longer, set workload.timeout = "{timeout_s:g}s".'
+
+
+def load_key(recording: Recording) -> str:
+    """Return the key that decides how much the clients send."""
+    if recording.info.is_scripted:
+        return "workload.script"
+    return "workload.clients" if recording.info.is_closed_loop else "workload.rate"
+
+
+def error_text(call: Call) -> str:
+    """Describe a failed operation, such as "read through n1: net-timeout"."""
+    parts = call.last.error or ["no answer"]
+    error = ": ".join(str(part) for part in parts if part)
+    return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
+
+
+def unmatched_answers_clause(recording: Recording) -> str:
+    """Return a clause to append to a reason, such as ": 3 answers matched no request, ...", or "" if all matched."""
+    unmatched = events_of(recording, NeverAsked)
+    if not unmatched:
+        return ""
+    # The message log has a row for each such answer. If the run kept no log, we count the events instead.
+    count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
+    first = unmatched[0]
+    return f": {count} answers matched no request, first from {first.node}: {first.line}"
+
+
+def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:
+    """Return an unknown result, with the advice only if a change to the experiment file can help."""
+    is_imported = not recording.info.workload  # Another tool recorded the history, so there is no experiment file.
+    was_interrupted = not recording.complete  # The same experiment may give a result if it runs to its end.
+    if is_imported or was_interrupted:
+        return untested(why, **counts)
+    return untested(f"{why} {advice}", **counts)

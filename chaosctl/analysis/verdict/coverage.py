@@ -1,0 +1,294 @@
+"""Decides whether a run tested anything: operations succeeded, faults had an effect, and the system worked before them.
+
+All checks pass easily if nothing happens. So `decide` also asks for each reason to doubt a run, called a *gap*:
+
+    Fault "loss" had no effect: it affected no node and no message. Raise its probability.
+    No cas succeeded, of 12 sent (cas through n1: not-supported).
+
+A run with a gap cannot pass, whatever its checks say. It can still fail. A run that did not go as planned has a gap
+too, for example if it was interrupted or a node never started.
+
+The rules differ for a *pattern*, which is a system built into chaosctl, and a user's own system. A *service* is a
+user's system whose nodes are servers, so that chaosctl sees their connections but not their messages.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple, TypeVar
+
+from chaosctl.analysis.checks.evidence import at_time
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.analysis.history.event_types.runner import (
+    CommandFailed,
+    Exited,
+    InboxFull,
+    LimitReached,
+    NoInitOk,
+    PastNetwork,
+    Problem,
+    Ready,
+    Started,
+)
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import NOT_SENT, FaultRow
+from chaosctl.analysis.verdict.advice import (
+    advice_for_more_operations,
+    advice_on_failures,
+    error_text,
+    load_key,
+    unmatched_answers_clause,
+)
+from chaosctl.analysis.verdict.machine import describe_busy_machine
+from chaosctl.analysis.verdict.steady_state import why_not_steady
+
+MIN_TRIES = 10
+"""With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
+
+BUSY_MACHINE = "busy-machine"
+"""The cause of a gap that the delays of the machine explain."""
+
+IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
+
+START_ADVICE = {
+    "but only": "Lower when.nth, or raise duration",
+    "none matched": "Change its `when`",
+    "never reached": "Change its `when`",
+    "it follows": "Let that fault end earlier, or raise duration",
+}
+"""How to start a fault, by words in the reason that the schedule has logged."""
+
+_Event = TypeVar("_Event", bound=RecordedEvent)
+
+
+class _ProblemText(NamedTuple):
+    explanation: str
+    advice: str
+
+
+NODE_PROBLEMS: dict[type[Problem], _ProblemText] = {
+    InboxFull: _ProblemText(
+        "its inbox overflowed, and messages were dropped that no fault had dropped", "Halve {load_key}."
+    ),
+    NoInitOk: _ProblemText("it did not answer init", "Answer with init_ok, and flush stdout."),
+}
+"""The events that make a run unknown."""
+
+
+class CoverageGap(NamedTuple):
+    """A reason why a run proves nothing. Runs with the same gap share its `cause`; `text` has this run's details."""
+
+    cause: str
+    text: str
+
+
+def coverage_gaps(recording: Recording) -> list[CoverageGap]:
+    """Return why this run proves nothing; empty if it may prove something.
+
+    The verdict shows the first gap, so causes come before their consequences.
+    """
+    node_gaps = _gaps("node-problem", _describe_node_problems(recording))
+    untested_gaps = [
+        *_gaps("nothing-finished", _why_nothing_finished(recording)),
+        *_gaps_of_ineffective_faults(recording),
+        *_gaps("unsteady", why_not_steady(recording)),
+    ]
+    if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
+        untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
+
+    # A busy machine is no gap in itself. We name it only as the possible cause of another gap.
+    machine_gaps = []
+    machine_may_explain = node_gaps or (untested_gaps and _delays_may_explain_gaps(recording))
+    if machine_may_explain and (busy_text := describe_busy_machine(recording)):
+        machine_gaps.append(CoverageGap(BUSY_MACHINE, busy_text))
+
+    failed_commands = dict.fromkeys(event.why for event in events_of(recording, CommandFailed))
+    return [
+        *_gaps(SIMULATION_LIMIT, (f"{event.why}." for event in events_of(recording, LimitReached))),
+        *_gaps("own-bug", _describe_bugs_in_chaosctl(recording)),
+        *_gaps("bypassed-network", _describe_bypassed_network(recording)),
+        *_gaps("command-failed", failed_commands),
+        *machine_gaps,
+        *node_gaps,
+        *_gaps("incomplete", _why_incomplete(recording)),
+        *untested_gaps,
+    ]
+
+
+def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
+    return [CoverageGap(cause, text) for text in texts]
+
+
+# Operations and faults that tested nothing.
+
+
+def _why_nothing_finished(recording: Recording) -> Iterator[str]:
+    """Yield a reason if the clients sent nothing, or got no definite answer."""
+    rows = [row for row in recording.operations if not row.final]
+    if not rows:
+        advice = advice_for_more_operations(recording)
+        if recording.info.is_scripted:  # A step with `at` is always sent.
+            advice = "Change `when` in workload.script."
+        # If the run was interrupted, the workload is not to blame.
+        yield f"Clients sent no operation. {advice}" if recording.complete else "Clients sent no operation."
+    elif not any(row.type in ("ok", "fail") for row in rows):
+        unmatched = unmatched_answers_clause(recording)
+        advice = IN_REPLY_TO_ADVICE if unmatched else advice_on_failures(recording, calls_of(recording))
+        yield f"No operation finished{unmatched}. {advice}"
+
+
+def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
+    """Yield a reason for each fault that never started, or had no effect in any of its occurrences.
+
+    Each occurrence has a row for when it was "applied" and one for when it was "healed". The second says how many nodes
+    or messages it `touched`. A fault that could not start has a row "never" instead.
+    """
+    any_applied = any(row.phase == "applied" for row in recording.faults)
+    any_effect = any(row.touched for row in recording.faults)
+    if recording.info.is_service and any_applied and not any_effect:
+        # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
+        text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
+        yield CoverageGap("no-effect", text)
+        return
+
+    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
+    for row in recording.faults:
+        rows_by_fault[row.name or row.kind].append(row)
+    for name, rows in rows_by_fault.items():
+        has_started = any(row.phase == "applied" for row in rows)
+        had_effect = any(row.touched for row in rows if row.phase == "healed")
+        if not has_started:
+            why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
+            advice = next((START_ADVICE[words] for words in START_ADVICE if words in why), "Change its time or target")
+            text = f'Fault "{name}" did not start: {why}. {advice}.'
+            yield CoverageGap(f"not-started/{name}", text)
+        elif not had_effect and not _is_excused_from_effect(recording, rows):
+            advice = rows[-1].why or _advice_for_effect(rows)
+            text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
+            yield CoverageGap(f"no-effect/{name}", text)
+
+
+def _advice_for_effect(rows: list[FaultRow]) -> str:
+    """Advise how to let a fault affect something, in a sentence without a full stop."""
+    details = next(row.details for row in rows if row.phase == "applied")
+    if details.get("probability", 1) < 1:
+        return "Raise its probability"
+    if "match" in details:
+        return "Change its `match`, or start it earlier"
+    return "Let it last longer, or change its target"
+
+
+def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
+    """Return whether it is acceptable that a fault had no effect on a user's system.
+
+    A crash may find its node still down from the previous one. A partition may separate nodes that exchange no
+    messages, as in a correct generator of unique IDs.
+    """
+    if recording.info.pattern:
+        return False
+    if recording.info.is_stepwise and rows[-1].met_no_traffic:
+        # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
+        # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
+        names_a_message = "message" in rows[0].details or "match" in rows[0].details
+        return not names_a_message
+    applied = [row for row in rows if row.phase == "applied"]
+    if rows[0].kind == "crash":
+        return any(nodes_down_at(recording, row.time) for row in applied)
+    return rows[0].kind == "partition" and any(row.cuts for row in applied)
+
+
+def _why_never_succeeded(recording: Recording) -> Iterator[str]:
+    """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
+    calls = calls_of(recording)
+    sent = {call.invoked.f for call in calls}
+    succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}
+    for f in sorted(sent - succeeded):
+        tries = calls_of(recording, f)
+        if len(tries) < MIN_TRIES and recording.info.pattern:
+            # An experiment on a pattern may script just a few operations, and intend that a fault makes them fail.
+            continue
+        why = f"No {f} succeeded, of {len(tries)} sent"
+        if unmatched := unmatched_answers_clause(recording):
+            yield f"{why}{unmatched}. {IN_REPLY_TO_ADVICE}"
+        else:
+            yield f"{why} ({error_text(tries[0])}). {_advice_on_tries(recording, tries)}"
+
+
+def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
+    """Advise how to make an operation succeed of which all these tries failed."""
+    f = tries[0].invoked.f
+    error = tries[0].error
+    if len(tries) < MIN_TRIES and error != "not-supported":
+        return advice_for_more_operations(recording, f)
+    if error == "net-timeout":
+        return advice_on_failures(recording, tries)
+    return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
+
+
+def _delays_may_explain_gaps(recording: Recording) -> bool:
+    """Return whether a busy machine could explain a gap in coverage.
+
+    The faults of a pattern are so short that a delay can make them miss their target. In a user's system, a delay
+    explains only operations that timed out or were never sent. It does not explain why a node refused one.
+    """
+    if not recording.complete:
+        return False  # The interrupt is the better explanation.
+    if recording.info.pattern or not recording.operations:
+        return True
+    return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
+
+
+# Runs that did not go as planned.
+
+
+def _why_incomplete(recording: Recording) -> Iterator[str]:
+    if not recording.complete:
+        yield " ".join(["The recording is incomplete.", *_describe_unfinished_startup(recording), *recording.notes])
+
+
+def _describe_unfinished_startup(recording: Recording) -> Iterator[str]:
+    """Yield a sentence if the run ended before all nodes were ready."""
+    started = {event.node for event in events_of(recording, Started)}
+    ready = {event.node for event in events_of(recording, Ready)}
+    if not started <= ready:
+        yield f"It ended when {len(started & ready)} of {len(started)} nodes had started."
+
+
+def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
+    """Yield which exceptions of a built-in pattern ended nodes: bugs in chaosctl, each reported once."""
+    exits_by_bug: dict[str, list[Exited]] = defaultdict(list)
+    for event in events_of(recording, Exited):
+        if event.bug is not None:
+            exits_by_bug[event.bug].append(event)
+    for bug, (first, *later_exits) in exits_by_bug.items():
+        repeats = f" and {len(later_exits)} more times" if later_exits else ""
+        yield f"A bug in chaosctl ended {first.node} {at_time(first.time)}{repeats}: {bug}"
+
+
+def _describe_bypassed_network(recording: Recording) -> Iterator[str]:
+    """Yield which nodes of a service had connections that no partition could separate."""
+    for event in _first_per_node(events_of(recording, PastNetwork)):
+        yield event.why
+
+
+def _describe_node_problems(recording: Recording) -> Iterator[str]:
+    """Yield a reason for the first time that each node had each of NODE_PROBLEMS."""
+    for problem, (explanation, advice) in NODE_PROBLEMS.items():
+        for event in _first_per_node(events_of(recording, problem)):
+            is_after_restart = bool(event.incarnation)  # A node's first process is incarnation 0.
+            if problem is NoInitOk and is_after_restart:
+                continue  # A restarted node gets more time to answer. If it never does, the check `progress` fails.
+            detail = f" ({event.why})" if event.why else ""
+            remedy = advice.format(load_key=load_key(recording))
+            yield f"{event.node}: {explanation}, first {at_time(event.time)}{detail}. {remedy}"
+
+
+def _first_per_node(events: Sequence[_Event]) -> list[_Event]:
+    """Return the first event of each node, ordered by the name of the node."""
+    first_events: dict[str, _Event] = {}
+    for event in events:
+        first_events.setdefault(event.node, event)
+    return [first_events[node] for node in sorted(first_events)]

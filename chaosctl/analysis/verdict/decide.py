@@ -1,0 +1,242 @@
+"""Decides the verdict on a run and its exit code. `judge` is called at the end of each run, and by `chaosctl check`.
+
+Three things go into the verdict: the results of the checks, the thresholds on metrics, and the *coverage*, which is
+whether the run tested anything. The worst of them wins: `fail` outranks `unknown`, and `unknown` outranks `pass`.
+
+The exit code compares the verdict with what the experiment expects. An experiment with a planted bug expects `fail`,
+and is as expected if every check that it names in `expect.violates` has failed.
+
+The verdict comes with one sentence that explains it, and with a remark if a busy machine disturbed the run.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks.linearizability.models import Model
+from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
+from chaosctl.analysis.history.files.measurements import RunMetrics
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
+from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
+from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
+from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
+from chaosctl.analysis.verdict.needs import check_needs
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
+from chaosctl.analysis.verdict.thresholds import judge_thresholds
+from chaosctl.experiment.model import ExpectTable
+from chaosctl.support import garbage_collector, progress
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import plural
+from chaosctl.support.user_code import is_user_file
+
+
+def judge(
+    recording: Recording, expect: ExpectTable, check_names: Sequence[str], metrics: RunMetrics
+) -> VerdictDocument:
+    """Return the verdict on a recording, and whether it is what the experiment expects.
+
+    Checks that `expect` names are judged whether `check_names` has them or not.
+    """
+    checks = _run_checks(recording, expect, check_names)
+    thresholds = judge_thresholds(expect.thresholds, metrics, recording)
+    doubts = _coverage_reasons(recording)  # Why the run may have tested nothing.
+    if not checks and not thresholds:
+        text = "Nothing was checked. Name checks or thresholds in [expect]."
+        doubts.insert(0, _Reason(text, cause="nothing-checked"))
+
+    verdicts = [check.valid for check in checks.values()]
+    verdicts += [Verdict(threshold.valid) for threshold in thresholds]
+    if doubts:
+        verdicts.append(Verdict.UNKNOWN)
+    verdict = Verdict.worst(verdicts)
+
+    ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
+    if verdict is Verdict.UNKNOWN:
+        doubts = _with_overriding_reason(doubts, recording, ordered_checks)
+
+    exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
+    main_reason = _main_reason(verdict, ordered_checks, thresholds, doubts)
+    # A delay that is too brief to disturb the run may still have left one result unknown.
+    explanations = [doubt.disturbance for doubt in doubts] + [check.disturbance for check in checks.values()]
+    disturbance = describe_disturbance(recording) or next(filter(None, explanations), "")
+    summary = main_reason.text
+    cited_disturbances = [main_reason.disturbance]
+    if remark is not None:
+        summary = f"{summary.removesuffix('.')}. {remark.text}"
+        cited_disturbances.append(remark.disturbance)
+    return VerdictDocument(
+        verdict=verdict.value,
+        expected=expect.verdict,
+        as_expected=exit_code == ExitCode.PASSED,
+        exit_code=int(exit_code),
+        why=summary,
+        cause=main_reason.cause,
+        reasons=[doubt.text for doubt in doubts],
+        checks=checks,
+        thresholds=thresholds,
+        disturbance=disturbance,
+        why_cites_disturbance=bool(disturbance) and disturbance in cited_disturbances,
+    )
+
+
+def judge_check(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
+    """Return the result of one check; unknown if the recording lacks what it needs, or if it raises an exception.
+
+    `model` is the data type, such as a register, for checks that need one. By default they infer it from the history.
+    """
+    with garbage_collector.paused():
+        result = _run_check(name, recording, model)
+    return with_time_advice(result, result.more_time_s)
+
+
+# Running the checks.
+
+
+def _run_checks(recording: Recording, expect: ExpectTable, check_names: Sequence[str]) -> dict[str, CheckResult]:
+    """Return the result of each check.
+
+    If the run was too short for several checks, they all advise the longest time that any of them needs. The user then
+    has to change the experiment only once.
+    """
+    names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
+    checks = {}
+    with garbage_collector.paused():
+        for number, name in enumerate(names, 1):
+            with progress.step(f"Checking {name} ({number} of {len(names)})"):
+                checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
+            if name not in expect.checks:  # The pattern or the workload has chosen it, so there is nothing to remove.
+                checks[name] = replace(checks[name], why=checks[name].why.removesuffix(f" {REMOVE_CHECK_ADVICE}"))
+    enough_for_all_s = time_needed_s(checks.values())
+    return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
+
+
+def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
+    """Run one check. `must_fail` is set if the experiment expects this check to fail."""
+    check = load_check(name, model)
+    if unmet_need := check_needs(recording, check.needs):
+        return unmet_need
+    try:
+        result = check.judge(recording)
+    except Exception as error:
+        if is_user_file(name):
+            raise  # The user wrote this check, and needs to see its error.
+        # Nodes can report anything. A built-in check that cannot read their output has no result.
+        why = f"This check does not fit what was recorded ({type(error).__name__}: {error})."
+        return not_applicable(recording, why)
+
+    # If the check misses something that may still happen, it fails only if the system had enough time.
+    result = decide_overdue(result, recording)
+    result = replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
+
+    if must_fail and result.valid is Verdict.PASS:
+        # A planted bug may show only if events happen in an exact order, and a busy machine can change that order.
+        busy = describe_busy_machine(recording)
+        if busy and describe_disturbance(recording):
+            return replace(untested(busy, Evidence(result.why)), disturbance=busy)
+    return result
+
+
+# Explaining the verdict.
+
+
+class _Reason(NamedTuple):
+    """A sentence that explains the verdict."""
+
+    text: str
+    disturbance: str = ""
+    """How a busy machine changed the result, if `text` says so."""
+    cause: str = ""
+    """A short label that runs with the same reason share, such as the name of a check."""
+
+
+def _reason_from(label: str, result: CheckResult | ThresholdResult) -> _Reason:
+    return _Reason(f"{label}: {result.why}", result.disturbance, cause=label)
+
+
+def _coverage_reasons(recording: Recording) -> list[_Reason]:
+    reasons = []
+    for gap in coverage_gaps(recording):
+        disturbance = gap.text if gap.cause == BUSY_MACHINE else ""
+        reasons.append(_Reason(gap.text, disturbance, gap.cause))
+    return reasons
+
+
+def _with_overriding_reason(
+    doubts: list[_Reason], recording: Recording, checks: Mapping[str, CheckResult]
+) -> list[_Reason]:
+    """Put a suspected bug, or else the advice on short timeouts, before the other reasons for an unknown verdict."""
+    for name, check in checks.items():
+        if check.is_suspected:
+            # The check found what may be a bug, but the run could not prove it. No other reason may hide that.
+            return [_reason_from(name, check), *doubts]
+    advice = recording.info.timeout_advice  # Set if the system's timeouts are too short for its network.
+    if advice and recording.complete:
+        return [_Reason(advice, cause="short-timeouts"), *doubts]
+    return doubts
+
+
+def _main_reason(
+    verdict: Verdict,
+    checks: Mapping[str, CheckResult],
+    thresholds: Sequence[ThresholdResult],
+    doubts: Sequence[_Reason],
+) -> _Reason:
+    """Return the first reason for the verdict. `checks` must be in report order."""
+    check_reasons = [_reason_from(name, result) for name, result in checks.items() if result.valid is verdict]
+    threshold_reasons = [_reason_from(result.metric, result) for result in thresholds if result.valid == verdict.value]
+    match verdict:
+        case Verdict.FAIL:
+            return (check_reasons + threshold_reasons)[0]
+        case Verdict.UNKNOWN:
+            return [*doubts, *check_reasons, *threshold_reasons][0]
+        case _:
+            parts = []
+            if checks:
+                parts.append(f"{len(checks)} {plural(len(checks), 'check')} passed")
+            if thresholds:
+                parts.append(f"{len(thresholds)} {plural(len(thresholds), 'threshold')} met")
+            return _Reason(", ".join(parts))
+
+
+# The exit code.
+
+
+def exit_code_for(verdict: Verdict, expected: Verdict) -> ExitCode:
+    """Return the exit code of a run with this verdict. An unexpected `unknown` is no regression."""
+    if verdict is expected:
+        return ExitCode.PASSED
+    return ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
+
+
+def _compare_with_expectation(
+    expect: ExpectTable, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
+) -> tuple[ExitCode, _Reason | None]:
+    """Return the exit code, and a remark if the expectation was not met."""
+    expected = Verdict(expect.verdict)
+    if expected is not Verdict.FAIL:
+        return exit_code_for(verdict, expected), None
+
+    # A failure is expected: some check must have failed, and so must each one that the experiment names.
+    failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
+    if not failed:
+        # A missed threshold also makes the verdict `fail`, but it is not the failure that the experiment expects.
+        exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
+        return exit_code, _Reason("A failure was expected.")
+    if wrongly_passed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
+        return ExitCode.REGRESSED, _Reason(f"{', '.join(wrongly_passed)} should have failed, but did not.")
+    if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
+        return ExitCode.UNKNOWN, _reason_from(f"{undecided[0]} should have failed too", checks[undecided[0]])
+
+    # The checks failed as expected. The thresholds must still be met.
+    sentences = []
+    also_failed = [name for name in failed if name not in expect.violates]
+    if expect.violates and also_failed:
+        sentences.append(f"Also failed: {', '.join(also_failed)}.")
+    threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
+    if threshold_verdict is not Verdict.PASS:
+        sentences.append("A threshold was not met.")
+    remark = _Reason(" ".join(sentences)) if sentences else None
+    return exit_code_for(threshold_verdict, expected=Verdict.PASS), remark

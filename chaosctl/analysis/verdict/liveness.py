@@ -1,0 +1,229 @@
+"""Decides whether something that has not happened by the end of a run is a failure, or may only be late.
+
+Some checks require that something happens in the end, such as the election of a leader. If it has not happened, the
+check reports an *overdue* finding. A finite run cannot show that something never happens. It can only show that the
+system had enough time. A run gives the system that time in two periods, whose lengths the experiment file sets:
+
+    |------ duration ------|------ grace ------|---- settle ----| final reads
+    clients send, and      no fault is active, clients are      clients read the
+    faults come and go     clients still send  silent           final state
+
+This module sets a *time limit* for the finding, and compares it with the time that the system really had. For example,
+a crashed leader is back at 9.5 s, the system may need 2 s to recover, and the grace period ends at 10 s:
+
+    At the end, no node leads. The system may need 2 s, but it had only 0.5 s. Set grace = "2s".
+
+This result is *suspected*: it may be a bug, but the run does not prove that, so its verdict is unknown. A result is
+also suspected if a necessary node was down, or if a busy machine took the time away. Otherwise the check fails.
+"""
+
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
+from chaosctl.analysis.history.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import Overdue
+from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
+from chaosctl.analysis.verdict.result import CheckResult, Verdict
+from chaosctl.support.units import NS_PER_S
+
+MIN_ELAPSED_SHARE = 0.75
+"""A check fails if the system had at least this share of a time limit.
+
+The whole limit is not required, because limits are generous and nodes use a part of the grace period to restart.
+"""
+
+MIN_DELAY_SHARE = 0.05
+"""A delay of the machine disturbs a user's system only if it lasts for at least this share of the time limit."""
+
+RESTART_NS = NS_PER_S
+"""When we advise a longer run because a node was down, we assume that the node takes this long to start."""
+
+MoreTime = dict[str, float]
+"""The values that `grace` or `settle` must have in the experiment file, in seconds, such as {"grace": 2}."""
+
+
+class _TimeLimit(NamedTuple):
+    """The system may take `allowed_ns`, counted from `start_ns`."""
+
+    start_ns: int
+    allowed_ns: int
+
+    @property
+    def deadline_ns(self) -> int:
+        return self.start_ns + self.allowed_ns
+
+    def is_used_up_by(self, elapsed_ns: int) -> bool:
+        return elapsed_ns >= MIN_ELAPSED_SHARE * self.allowed_ns
+
+
+# The decision.
+
+
+def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
+    """Return an overdue result as suspected if the run can explain it. Otherwise it stays a failure.
+
+    A result that is not overdue is returned unchanged.
+    """
+    info = recording.info
+    finding = result.overdue
+    if finding is None:
+        return result
+    if info.short_timeouts and info.timeout_advice:
+        # The system's timeouts are too short for the network. Even a correct system may then never make progress.
+        return as_suspected(result, info.timeout_advice)
+
+    # When the check last saw that the thing had not happened: by default, at the end of the grace period.
+    checked_at_ns = info.end_ns if finding.until_ns is None else finding.until_ns
+    down_nodes = nodes_down_at(recording, checked_at_ns).intersection(finding.waits_for) | _servers_down(recording)
+    if down_nodes:
+        # Once the nodes are back, the system must recover and do what is overdue. These two times run in parallel.
+        allowed_ns = max(_allowed_for_finding_ns(recording, finding), _allowed_for_recovery_ns(recording))
+        more_time_s = _longer_period(recording, checked_at_ns, shortfall_ns=RESTART_NS + allowed_ns)
+        return _suspected_for_down_nodes(result, down_nodes, more_time_s)
+
+    for limit in _time_limits(recording, finding, checked_at_ns):
+        elapsed_ns = checked_at_ns - limit.start_ns
+        if not limit.is_used_up_by(elapsed_ns):
+            more_time_s = _longer_period(recording, checked_at_ns, shortfall_ns=limit.deadline_ns - checked_at_ns)
+            return _suspected_for_short_run(result, limit, elapsed_ns, more_time_s)
+
+        undisturbed_ns = elapsed_ns - _lost_to_machine_ns(recording, limit, checked_at_ns)
+        if not limit.is_used_up_by(undisturbed_ns):
+            return suspected_on_busy_machine(result, recording)
+    return result
+
+
+def _time_limits(recording: Recording, finding: Overdue, checked_at_ns: int) -> list[_TimeLimit]:
+    """Return the limits that the system must all have used up before the finding is a failure.
+
+    The finding has its own limit, such as the time that a write may take to reach all replicas. It starts when the
+    thing became due, or when the last fault ended if that is later. After a fault, a second limit lets the system
+    recover. The latest deadline comes first, so that a run which we extend for that limit is long enough for both.
+    """
+    faults_end_ns = max(_fault_ends_ns(recording, finding, checked_at_ns), default=0)
+    limits = [_TimeLimit(max(faults_end_ns, finding.since_ns), _allowed_for_finding_ns(recording, finding))]
+    if faults_end_ns:
+        limits.append(_TimeLimit(faults_end_ns, _allowed_for_recovery_ns(recording)))
+    return sorted(limits, key=lambda limit: limit.deadline_ns, reverse=True)
+
+
+def _allowed_for_recovery_ns(recording: Recording) -> int:
+    """Return how long the system may take to serve again after a fault."""
+    return round(recording.info.recovery * NS_PER_S)
+
+
+def _allowed_for_finding_ns(recording: Recording, finding: Overdue) -> int:
+    """Return how long the overdue thing may take. If its check names no time, it may take as long as a recovery."""
+    return _allowed_for_recovery_ns(recording) if finding.needs_ns is None else finding.needs_ns
+
+
+def _fault_ends_ns(recording: Recording, finding: Overdue, checked_at_ns: int) -> Iterator[int]:
+    """Yield each time at which a fault stopped hindering the system. That can be later than its recorded end."""
+    # A fault can stall a task of a node for a fixed time. The end of the fault does not wake that task.
+    stalls_ns = {row.occurrence: row.details["stall_ns"] for row in recording.faults if "stall_ns" in row.details}
+    for fault in fault_periods(recording, recording.info.load_end_ns):
+        # A check may report an outage in the middle of a run. Faults that started after it cannot explain it.
+        if fault.start_ns <= checked_at_ns:
+            yield max(fault.end_ns, fault.start_ns + stalls_ns.get(fault.row.occurrence, 0))
+
+    # A crash ends when chaosctl starts the process again, but the process serves only once it is ready.
+    ready_times_ns = [event.time for event in events_of(recording, ServerStarted)]
+    for node in finding.waits_for:
+        ready_times_ns += [downtime.ready_ns for downtime in downtimes_of(recording).get(node, ())]
+    yield from (time_ns for time_ns in ready_times_ns if 0 < time_ns <= checked_at_ns)
+
+
+def _servers_down(recording: Recording) -> set[str]:
+    """Return the database servers and message brokers that were down at the end. Any node may wait for them."""
+    events = events_of(recording, ServerStarted, ServerKilled, ServerExited)
+    last_events = {event.server: event for event in events if event.time <= recording.info.end_ns}
+    return {server for server, event in last_events.items() if not isinstance(event, ServerStarted)}
+
+
+def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: int) -> int:
+    """Return how much of the time since the start of a limit the system lost because the machine was busy.
+
+    chaosctl knows the timeouts of a built-in pattern, so every delay that it recorded matters. It does not know those
+    of a user's system, and ignores short delays there. But if chaosctl itself fell behind, short delays add up, because
+    each request passes through chaosctl several times.
+    """
+    is_builtin = bool(recording.info.pattern)
+    fell_behind = bool(events_of(recording, RateNotKept))
+    min_delay_ns = 0 if is_builtin or fell_behind else MIN_DELAY_SHARE * limit.allowed_ns
+    return time_lost_ns(recording, limit.start_ns, checked_at_ns, min_delay_ns)
+
+
+# Suspected results, and their reasons.
+
+
+def as_suspected(result: CheckResult, reason: str) -> CheckResult:
+    """Return a finding as unknown: it may be a bug, but `reason` can explain it too."""
+    return replace(result, valid=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
+
+
+def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:
+    """Return a finding as suspected, because the delays of the machine can explain it."""
+    busy = describe_busy_machine(recording) or ""
+    return replace(as_suspected(result, busy), disturbance=busy)
+
+
+def _suspected_for_down_nodes(result: CheckResult, nodes: set[str], more_time_s: MoreTime) -> CheckResult:
+    verb = "was" if len(nodes) == 1 else "were"
+    reason = f"{', '.join(sorted(nodes))} {verb} down at the end."
+    return replace(as_suspected(result, reason), more_time_s=more_time_s)
+
+
+def _suspected_for_short_run(
+    result: CheckResult, limit: _TimeLimit, elapsed_ns: int, more_time_s: MoreTime
+) -> CheckResult:
+    elapsed_s = max(0, elapsed_ns) / NS_PER_S
+    reason = f"The system may need {limit.allowed_ns / NS_PER_S:.3g} s, but it had only {elapsed_s:.3g} s."
+    return replace(as_suspected(result, reason), more_time_s=more_time_s)
+
+
+# Advice to run longer. A result carries it as numbers (`more_time_s`), so that several checks can agree on one value.
+
+
+def _longer_period(recording: Recording, checked_at_ns: int, shortfall_ns: int) -> MoreTime:
+    """Return the period to extend so that the system gets `shortfall_ns` more, with its new length in whole seconds."""
+    info = recording.info
+    if checked_at_ns > info.end_ns:
+        # The check looked after the grace period, as a final read does. A longer grace period would not help, because
+        # clients keep writing until it ends. The system needs more time without new writes.
+        settle_ns = checked_at_ns - info.end_ns + shortfall_ns
+        return {"settle": math.ceil(settle_ns / NS_PER_S)}
+    grace_ns = info.end_ns - info.load_end_ns + shortfall_ns
+    # A fault may last until the grace period begins, so that period should hold at least one whole recovery.
+    return {"grace": math.ceil(max(info.recovery, grace_ns / NS_PER_S))}
+
+
+def time_needed_s(results: Iterable[CheckResult]) -> MoreTime:
+    """Return the values of `grace` and `settle` that give all suspected results enough time."""
+    needed: MoreTime = {}
+    for result in results:
+        for key, seconds in result.more_time_s.items():
+            needed[key] = max(seconds, needed.get(key, seconds))
+    return dict(sorted(needed.items()))
+
+
+def with_time_advice(result: CheckResult, more_time_s: Mapping[str, float]) -> CheckResult:
+    """Append the advice to set these times, if the run was too short for this result.
+
+    They may be longer than the result's own `more_time_s`, if another check needs more.
+    """
+    if not result.more_time_s:
+        return result
+    return replace(result, why=f"{result.why} {time_advice(more_time_s)}")
+
+
+def time_advice(more_time_s: Mapping[str, float]) -> str:
+    """Return a sentence such as `Set grace = "2s".`."""
+    settings = [f'{key} = "{seconds:g}s"' for key, seconds in more_time_s.items()]
+    return f"Set {' and '.join(settings)}."

@@ -1,0 +1,90 @@
+"""The four results of a check: passed, violated, overdue and untested.
+
+    passed      pass       The check compared something, and it was right.
+    violated    fail       Something happened that must never happen: a transfer was applied twice.
+    overdue     fail       Something that must happen has not happened yet: a transfer is still not applied.
+    untested    unknown    The run had nothing that the check could compare.
+
+`violated` is about safety and `overdue` about liveness: B. Alpern and F. Schneider, "Defining Liveness" (1985). One
+check can report either. `verdict.liveness` later makes an overdue result unknown if the system had too little time.
+
+The types are defined in `history.findings`, because verdict.json stores them as they are.
+"""
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Overdue, Rank, Verdict
+
+__all__ = [
+    "CheckResult",
+    "Evidence",
+    "Rank",
+    "Verdict",
+    "in_report_order",
+    "most_severe",
+    "overdue",
+    "passed",
+    "untested",
+    "violated",
+]
+
+
+SEVERITY_ORDER = (Verdict.FAIL, Verdict.UNKNOWN, Verdict.PASS)
+
+
+def passed(why: str, **counts: int) -> CheckResult:
+    """Report that something was compared and is right. `counts` say how much."""
+    return CheckResult(Verdict.PASS, why, counts=counts)
+
+
+def violated(why: str, *evidence: Evidence, **counts: int) -> CheckResult:
+    """Report something that no later event can repair. It fails the run on any machine, with any timeouts."""
+    return CheckResult(Verdict.FAIL, why, list(evidence), counts)
+
+
+def overdue(
+    why: str,
+    *evidence: Evidence,
+    since_ns: int,
+    waits_for: Iterable[str],
+    needs_ns: int | None = None,
+    until_ns: int | None = None,
+    **counts: int,
+) -> CheckResult:
+    """Report something that has not happened yet. `verdict.liveness` decides whether there was enough time.
+
+    It has been due since `since_ns`, and cannot happen while a node in `waits_for` is down. `needs_ns` is how long it
+    may take, by default as long as the system may take to recover from a fault. `until_ns` is when the check last saw
+    that it had not happened. The default is the end of the grace period, the time without faults that ends the load.
+    """
+    waiting = Overdue(since_ns=since_ns, waits_for=tuple(sorted(waits_for)), needs_ns=needs_ns, until_ns=until_ns)
+    return CheckResult(Verdict.FAIL, why, list(evidence), counts, overdue=waiting)
+
+
+def untested(why: str, *evidence: Evidence, **counts: int) -> CheckResult:
+    """Report that the recording has nothing to compare. `why` names the change that gives a result."""
+    return CheckResult(Verdict.UNKNOWN, why, list(evidence), counts)
+
+
+def most_severe(results: Iterable[CheckResult | None]) -> CheckResult | None:
+    """Return the first violation, else what is overdue the longest, else an untested result, else a passed one."""
+
+    def most_severe_first(result: CheckResult) -> tuple[int, float]:
+        # Violations and overdue results both fail. A violation has no time, and -inf sorts it before the others.
+        since_ns = result.overdue.since_ns if result.overdue else -math.inf
+        return SEVERITY_ORDER.index(result.valid), since_ns
+
+    return min((result for result in results if result is not None), key=most_severe_first, default=None)
+
+
+def in_report_order(checks: Mapping[str, CheckResult], expected_to_fail: Sequence[str]) -> list[str]:
+    """Return the names of the checks: first those that are expected to fail, then suspected ones, then by `Rank`.
+
+    A suspected check found something that may be a bug, in a run that was too short or too disturbed to prove it.
+    """
+
+    def report_order(name: str) -> tuple[bool, bool, Rank]:
+        return name not in expected_to_fail, not checks[name].is_suspected, checks[name].rank
+
+    return sorted(checks, key=report_order)

@@ -1,0 +1,160 @@
+"""Decides whether the system worked just before the first fault: the "steady state" of chaos engineering.
+
+If it did not, the run cannot show what the faults did to it, and `coverage` makes the verdict unknown. The system is
+steady if most operations succeed and, where the system has a leader, some node leads. Only a short *window* before the
+fault counts, and no time before the first success, when the nodes are still starting:
+
+    0          first success                            first fault
+    | start-up |                     |----- window -----|
+
+Even a healthy system may fail in the window if the fault hits its start-up, or if the network always loses messages.
+It is then enough that the system worked at some time in the run.
+"""
+
+from collections.abc import Iterator
+from math import ceil
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.evidence import at_time
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.events import events_of, was_emitted
+from chaosctl.analysis.history.leadership import leader_sets_between
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import ORDINARY_REFUSALS, FaultRow
+from chaosctl.analysis.history.trials import TrialEnded
+from chaosctl.analysis.verdict.advice import advice_on_failures, error_text, load_key
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+STEADY_WINDOW_NS = 500 * NS_PER_MS
+"""The system must be steady for this long before the first fault."""
+
+IMMEDIATE_FAULT_NS = 20 * NS_PER_MS
+"""A fault applied by then was there from the start: in real time nothing happens exactly at time 0."""
+
+MAX_STARTUP_NS = 3 * NS_PER_S
+"""Failures this long after the first success are no longer part of the start-up."""
+
+MIN_SUCCESS_SHARE = 0.9
+"""Minimum share of the operations in that window that must have succeeded."""
+
+
+class _Window(NamedTuple):
+    """The time before the first fault in which the system must be steady."""
+
+    start_ns: int
+    fault_ns: int
+    calls: list[Call]
+    """The operations that ended in it, without the refusals that a healthy system also gives."""
+
+
+def why_not_steady(recording: Recording) -> list[str]:
+    """Return each reason why the system was not steady before the first fault; none if it was."""
+    applied_faults = [row for row in recording.faults if row.phase == "applied"]
+    if not applied_faults:
+        return []
+    if events_of(recording, TrialEnded):
+        # A trial sends a single request with one fault, so there is no load to measure. The runner starts trials only
+        # after a request without a fault has succeeded.
+        return []
+
+    first_fault = min(applied_faults, key=lambda row: row.time)
+    window = _window_before(recording, first_fault.time)
+    has_success = any(call.outcome == "ok" for call in window.calls)
+    hit_startup = _may_hit_startup(recording, first_fault) and not has_success
+    worked_on_lossy_network = recording.info.is_lossy and _startup_end_ns(recording) < first_fault.time
+    if hit_startup or worked_on_lossy_network:
+        return list(_problems_in_whole_run(recording, first_fault.time))
+    return list(_problems_in_window(recording, window))
+
+
+def _startup_end_ns(recording: Recording) -> int:
+    """Return when the first operation succeeded. If none ever did, no time counts as start-up."""
+    return min((row.time for row in recording.operations if row.type == "ok"), default=0)
+
+
+def _window_before(recording: Recording, fault_ns: int) -> _Window:
+    earliest_start_ns = min(_startup_end_ns(recording), fault_ns - 1)  # The window has at least 1 ns.
+    start_ns = max(fault_ns - STEADY_WINDOW_NS, earliest_start_ns)
+
+    invoked = [call for call in calls_of(recording) if call.invoked.time < fault_ns]
+    finished = [call for call in invoked if call.completed and call.ended_ns < fault_ns]
+    calls = [call for call in _without_healthy_refusals(finished) if call.ended_ns >= start_ns]
+    return _Window(start_ns, fault_ns, calls)
+
+
+def _may_hit_startup(recording: Recording, fault: FaultRow) -> bool:
+    """Return whether the experiment lets a fault start before the system serves.
+
+    Such a fault starts at once, or it was "armed": it waited for a trigger, which can come at any time.
+    """
+    was_armed = any(row.phase == "armed" and row.occurrence == fault.occurrence for row in recording.faults)
+    return fault.time <= IMMEDIATE_FAULT_NS or was_armed
+
+
+def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
+    """Yield a reason if operations hung, if too many failed, and if no node led."""
+    start_ns, fault_ns, calls = window
+    when = f"in the {STEADY_WINDOW_NS // NS_PER_MS} ms before the first fault {at_time(fault_ns)}"
+    startup_advice = _startup_advice(recording, fault_ns)
+
+    # An empty window alone shows nothing: at a low rate, clients may have sent no operation in it.
+    if not calls and _has_hung_operation(recording, fault_ns):
+        yield f"No operation finished {when}. {startup_advice}"
+
+    failures = [call for call in calls if call.outcome != "ok"]
+    success_count = len(calls) - len(failures)
+    if success_count < MIN_SUCCESS_SHARE * len(calls):
+        last_failure = failures[-1]
+        # Waiting helps only a system that is still starting. Operations that time out may just need longer.
+        may_be_starting = fault_ns - _startup_end_ns(recording) < MAX_STARTUP_NS and last_failure.error != "net-timeout"
+        advice = startup_advice if may_be_starting else advice_on_failures(recording, failures) or startup_advice
+        yield f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)}). {advice}"
+
+    needs_leader = recording.info.leader_event is not None
+    if needs_leader and not any(leader_sets_between(recording, start_ns, fault_ns - 1)):
+        yield f"No node led {when}. {startup_advice}"
+
+
+def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]:
+    """Yield a reason if no operation ever succeeded, and if no node ever led."""
+    if not any(row.type == "ok" for row in recording.operations):
+        yield f"No operation succeeded in the whole run. {advice_on_failures(recording, calls_of(recording))}".strip()
+    leader_event = recording.info.leader_event
+    if leader_event is not None and not was_emitted(recording, leader_event):
+        yield f"No node became leader in the whole run. {_startup_advice(recording, fault_ns)}"
+
+
+def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
+    """Leave out ORDINARY_REFUSALS, and the operations that a node always refused while another node served them.
+
+    A follower that refuses all writes is healthy if its leader accepts them. A timeout is no refusal, and stays in.
+    """
+    served_by_node = {(call.invoked.node, call.invoked.f) for call in calls if call.outcome == "ok"}
+    served_anywhere = {f for _, f in served_by_node}
+
+    remaining_calls = []
+    for call in calls:
+        is_served_here = (call.invoked.node, call.invoked.f) in served_by_node
+        is_served_only_elsewhere = call.invoked.f in served_anywhere and not is_served_here
+        is_refusal_of_follower = is_served_only_elsewhere and call.error != "net-timeout"
+        if not is_refusal_of_follower and call.error not in ORDINARY_REFUSALS:
+            remaining_calls.append(call)
+    return remaining_calls
+
+
+def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
+    """Return whether an unsuccessful operation was pending from before the full window until the fault started."""
+    return any(
+        call.invoked.time < fault_ns - STEADY_WINDOW_NS and call.outcome != "ok" and call.ended_ns >= fault_ns
+        for call in calls_of(recording)
+    )
+
+
+def _startup_advice(recording: Recording, fault_ns: int) -> str:
+    """Advise how to let the system become steady before the first fault."""
+    if recording.info.is_stepwise:
+        # chaosctl may have chosen the faults itself, so the experiment may have no `at` that the user could raise.
+        return f"Reduce {load_key(recording)}, or let `ready` answer only when the node can serve."
+    # Double the time before the fault, wait at least for the first success, and add a second for the window.
+    later_s = ceil(max(2 * fault_ns, _startup_end_ns(recording)) / NS_PER_S) + 1
+    return f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.'

@@ -1,0 +1,132 @@
+"""Collects the errors of one experiment file, so that the user sees all of them at once.
+
+A check reports an error by its key path, and this module finds the source line or `--set` argument for that path:
+
+    diagnostics.add(("faults", 0, "kind"), 'unknown fault "partion".')  # split.toml:22: faults[0].kind: unknown ...
+
+One mistake should give one message. So later checks ask `has_error_at`, and skip what is already reported.
+"""
+
+from collections.abc import Mapping
+
+from chaosctl.experiment.toml.positions import KeyPath, Positions, Span, path_text
+from chaosctl.support.errors import BadInput, Diagnostic
+
+MAX_DIAGNOSTICS = 100
+"""Further errors are only counted. A file with this many is probably not an experiment."""
+
+MAX_LINE_CHARS = 160
+"""How much of a source line an error shows."""
+
+
+class Diagnostics:
+    """The errors found so far in one file. The loader sets `positions` and `override_by_path` after parsing."""
+
+    def __init__(self, file: str, text: str = "") -> None:
+        self.file = file
+        self.lines = text.replace("\r\n", "\n").split("\n")
+        self.positions = Positions()
+        self.override_by_path: Mapping[KeyPath, str] = {}
+        """The `--set` argument that set each path."""
+        self.misspelling_by_path: dict[KeyPath, str] = {}
+        """The spelling in the file of each misspelt key, by its corrected path."""
+        self._errors: list[Diagnostic] = []
+        self._error_paths: set[KeyPath] = set()
+        """The paths that have an error, such as ("faults", 0, "kind")."""
+        self._ancestors_of_errors: set[KeyPath] = set()
+        """The tables and lists that contain those paths, such as ("faults", 0) and ("faults",)."""
+
+    def __len__(self) -> int:
+        return len(self._errors)
+
+    def add(self, path: KeyPath, message: str, *, at_key: bool = False) -> None:
+        """Report an error at the value of `path`, or with `at_key` at its key.
+
+        If the file does not contain the path, the error points to the closest enclosing table.
+        """
+        self._errors.append(self._diagnostic_at_path(path, message, at_key=at_key))
+        if path:
+            self._error_paths.add(path)
+            self._ancestors_of_errors.update(_prefixes(path[:-1]))
+
+    def add_at(self, span: Span, message: str) -> None:
+        """Report an error that has a position but no key, such as a syntax error."""
+        self._errors.append(self._diagnostic_at_span(span, "", message))
+
+    def has_error_at(self, *path: str | int) -> bool:
+        """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""
+        has_error_below = path in self._ancestors_of_errors
+        return has_error_below or any(prefix in self._error_paths for prefix in _prefixes(path))
+
+    def raise_if_any(self) -> None:
+        """Raise BadInput with all errors in file order, if there are any."""
+        if not self._errors:
+            return
+        distinct_errors = dict.fromkeys(self._errors)
+        diagnostics = sorted(distinct_errors, key=lambda error: (error.line, error.column))
+        if len(diagnostics) > MAX_DIAGNOSTICS:
+            summary = diagnostic_without_line(self.file, f"and {len(diagnostics) - MAX_DIAGNOSTICS} more errors")
+            diagnostics = [*diagnostics[:MAX_DIAGNOSTICS], summary]
+        raise BadInput(diagnostics)
+
+    def _diagnostic_at_path(self, path: KeyPath, message: str, *, at_key: bool) -> Diagnostic:
+        path = self._as_written(path)
+        override = self._override_of(path)
+        if override is not None:
+            return diagnostic_without_line(f"--set {override}", message, path)
+        span = self._closest_span(path, at_key=at_key)
+        if span is None:
+            return diagnostic_without_line(self.file, message, path)
+        return self._diagnostic_at_span(span, path_text(path), message)
+
+    def _closest_span(self, path: KeyPath, *, at_key: bool) -> Span | None:
+        """Return where the file has this path, or else its closest ancestor."""
+        for prefix in _prefixes(path):
+            wants_key = at_key and prefix == path
+            if not wants_key and prefix in self.positions.values:
+                return self.positions.values[prefix]
+            # A file that has [faults] in place of [[faults]] has no index in its paths.
+            without_indexes = tuple(part for part in prefix if isinstance(part, str))
+            span = self.positions.keys.get(prefix) or self.positions.keys.get(without_indexes)
+            if span is not None:
+                return span
+        return None
+
+    def _as_written(self, path: KeyPath) -> KeyPath:
+        """Return the path with the file's own spelling of misspelt keys."""
+        return tuple(self.misspelling_by_path.get(path[: number + 1], part) for number, part in enumerate(path))
+
+    def _override_of(self, path: KeyPath) -> str | None:
+        """Return the `--set` argument that is responsible for this path, or None if the file is.
+
+        An argument is responsible for the path that it sets, and for everything below. It is also responsible for a
+        table above, if the file lacks that table: `--set network.latency.mean=1ms` may create `network.latency`.
+        """
+        for prefix in _prefixes(path):
+            if prefix in self.override_by_path:
+                return self.override_by_path[prefix]
+
+        if path in self.positions.keys or path in self.positions.values:
+            return None
+        for overridden_path, argument in self.override_by_path.items():
+            if path in _prefixes(overridden_path):
+                return argument
+        return None
+
+    def _diagnostic_at_span(self, span: Span, path: str, message: str) -> Diagnostic:
+        line = self.lines[span.line - 1] if span.line <= len(self.lines) else ""
+        if span.column > MAX_LINE_CHARS:  # The excerpt would end before the error.
+            line = ""
+        excerpt = "".join(char if char.isprintable() else " " for char in line[:MAX_LINE_CHARS]).rstrip()
+        width = min(span.width, max(1, MAX_LINE_CHARS - span.column))  # The underline must end within the excerpt.
+        return Diagnostic(self.file, span.line, span.column, path, message, excerpt, width)
+
+
+def diagnostic_without_line(source: str, message: str, path: KeyPath = ()) -> Diagnostic:
+    """Return an error that has no line and column. `source` is a file or a command-line argument."""
+    return Diagnostic(source, line=0, column=0, path=path_text(path), what=message)
+
+
+def _prefixes(path: KeyPath) -> list[KeyPath]:
+    """Return a path and its ancestors without the root, the longest first."""
+    return [path[:length] for length in range(len(path), 0, -1)]

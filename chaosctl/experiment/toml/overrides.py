@@ -1,0 +1,103 @@
+"""Applies `--set workload.clients=16` to the parsed file before it is validated.
+
+A value is parsed as TOML if possible: `16`, `true`, `["n1"]`. Otherwise it is a string, so `50ms` needs no quotes.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import tomli
+
+from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
+from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.experiment.values import TomlTable
+from chaosctl.support.errors import Diagnostic
+
+_PATH_STEP = re.compile(r'(?:^|\.)(?:(?P<bare>[A-Za-z0-9_-]+)|"(?P<quoted>[^"]+)")|\[(?P<index>[0-9]+)\]')
+"""One step of a key path: `.key`, `."a key"` or `[0]`."""
+
+
+def apply_overrides(data: TomlTable, overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
+    """Change `data` in place. Return the override that set each path, and the errors of invalid overrides."""
+    override_by_path: dict[KeyPath, str] = {}
+    errors: list[Diagnostic] = []
+    for override in overrides:
+        try:
+            path, value = _parse_override(override)
+            _assign(data, path, value)
+        except ValueError as error:
+            errors.append(diagnostic_without_line(f"--set {override}", str(error)))
+        else:
+            override_by_path[path] = override
+    return override_by_path, errors
+
+
+def _parse_override(override: str) -> tuple[KeyPath, object]:
+    """Return the path and the value of `KEY=VALUE`. Raises ValueError with a message for the user."""
+    key, equals, text = override.partition("=")
+    path = _parse_path(key.strip())
+    if not equals or path is None:
+        raise ValueError("must look like workload.clients=16 or faults[0].at=5s.")
+    return path, _parse_value(text.strip())
+
+
+def _parse_path(text: str) -> KeyPath | None:
+    """Parse `faults[0].at` as ("faults", 0, "at"). Return None if the syntax is invalid."""
+    parts: list[str | int] = []
+    offset = 0
+    while offset < len(text):
+        match = _PATH_STEP.match(text, offset)
+        if match is None:
+            return None
+        if match["index"]:
+            parts.append(int(match["index"]))
+        else:
+            parts.append(match["bare"] or match["quoted"])
+        offset = match.end()
+    return tuple(parts) if parts and isinstance(parts[0], str) else None
+
+
+def _parse_value(text: str) -> object:
+    """Return the text as a TOML value if it is exactly one, and otherwise unchanged."""
+    try:
+        parsed = tomli.loads(f"value = {text}")
+    except (ValueError, RecursionError):
+        return text
+    return parsed["value"] if len(parsed) == 1 else text  # A text with a line break could have set more keys.
+
+
+def _assign(data: TomlTable, path: KeyPath, value: object) -> None:
+    """Set a value, creating missing tables. Raises ValueError with a message for the user."""
+    container: Any = data
+    for depth, step in enumerate(path):
+        if problem := _step_error(container, path, depth):
+            raise ValueError(problem)
+        if depth == len(path) - 1:
+            container[step] = value
+        elif isinstance(step, str):
+            container = container.setdefault(step, {})
+        else:
+            container = container[step]
+
+
+def _step_error(container: object, path: KeyPath, depth: int) -> str | None:
+    """Return why `container` cannot have the key or index `path[depth]`, or None if it can."""
+    step = path[depth]
+    parent = path_text(path[:depth])
+    if isinstance(step, int):
+        if not isinstance(container, list):
+            return f"{parent} is not a list, so it has no [{step}]."
+        if step >= len(container):
+            return f"{parent} has {len(container)} entries, so [{step}] does not exist. The first one is [0]."
+        return None
+    if isinstance(container, dict):
+        return None
+
+    # For a list, suggest the path with an index. Both `faults.at` and `faults.0.at` get the advice `faults[0].at`.
+    problem = f"{parent} is not a table, so it has no key {step}."
+    rest_start = depth + 1 if step.isdecimal() else depth
+    rest = path_text(path[rest_start:])
+    if isinstance(container, list) and rest:
+        problem += f" Choose an entry, such as {parent}[0].{rest}."
+    return problem

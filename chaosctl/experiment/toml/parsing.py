@@ -1,0 +1,178 @@
+"""Reads, decodes and parses a TOML file, with helpful messages for syntax errors.
+
+The parser stops at the first syntax error. To make that one message count, we look for common slips in the offending
+line, such as a duration without quotes, and suggest the fix.
+"""
+
+import codecs
+import re
+import stat
+from pathlib import Path
+
+import tomli
+
+from chaosctl.experiment.suggestions import nearest_name
+from chaosctl.experiment.toml.diagnostics import Diagnostics, diagnostic_without_line
+from chaosctl.experiment.toml.positions import Span
+from chaosctl.experiment.values import TomlTable, children
+from chaosctl.support.error_messages import cannot_read
+from chaosctl.support.errors import BadInput, Diagnostic
+
+MAX_FILE_BYTES = 1_000_000
+"""A typical experiment has a few thousand."""
+
+MAX_DEPTH = 32
+"""Maximum nesting of tables and lists. The model needs six levels."""
+
+_ERROR_POSITION = re.compile(r" \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\)$")
+"""The end of tomli's messages, such as " (at line 3, column 7)"."""
+
+_TABLE_AS_TUPLE = re.compile(r"\('(.*?)',?\)")
+"""How tomli names a table: ('faults',) or ('system', 'roles')."""
+
+_HEADER = re.compile(r"\s*\[\[?([^\[\]]*)\]\]?")
+"""A line that opens a table: `[system]` or `[[faults]]`."""
+
+_COMMON_ERRORS = (
+    ("[\u201c\u201d\u2018\u2019]", 'Replace the typographic quotes by ".'),
+    ("\r", "Save the file with Unix line endings."),
+    (r"=\s*\[?\s*([0-9.]+\s*(?:ns|us|ms|s|m|h))\b", 'Write a duration in quotes: "{0}".'),
+    (r"^\s*[\w.-]+\s*:", "Write key = value, not key: value."),
+    (r"=\s*True\b", "Write true."),
+    (r"=\s*False\b", "Write false."),
+    (r"=\s*(None|null|nil)\b", "TOML has no {0}. Remove the key."),
+    (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write text in quotes: "{0}".'),
+)
+"""Regular expressions for invalid lines, each with its advice. `{0}` is the text that the group matched."""
+
+
+def read_file(path: Path) -> bytes:
+    """Read a file, stopping just past the size limit that `decode` enforces. Raises BadInput if it is unreadable."""
+    try:
+        if stat.S_ISDIR(path.stat().st_mode):
+            files = sorted(entry.name for entry in path.glob("*.toml"))
+            example = f", such as {files[0]}" if files else ""
+            raise BadInput(f"{path}: this is a folder. Name a file in it{example}.")
+        with path.open("rb") as file:
+            return file.read(MAX_FILE_BYTES + 1)
+    except FileNotFoundError:
+        closest = nearest_name(path.name, [entry.name for entry in path.parent.glob("*.toml")])
+        hint = f" Did you mean {path.parent / closest}?" if closest else ""
+        raise BadInput(f"{path}: no such file.{hint}") from None
+    except OSError as error:
+        raise cannot_read(path, error) from None
+    except ValueError:  # A NUL in the name.
+        raise BadInput(f"{str(path)!r}: this is not a file name.") from None
+
+
+def decode(content: str | bytes, file: str) -> str:
+    """Return the text without a byte order mark. Raises BadInput if it is too large or not UTF-8."""
+    if len(content) > MAX_FILE_BYTES:
+        raise BadInput(
+            [diagnostic_without_line(file, f"is larger than {MAX_FILE_BYTES} bytes. Is this an experiment file?")]
+        )
+    text = content if isinstance(content, str) else _decode_utf8(content, file)
+    return text.removeprefix("\ufeff")
+
+
+def parse(text: str, diagnostics: Diagnostics) -> TomlTable:
+    """Parse TOML. Raises BadInput if the text is empty, invalid or nested too deeply."""
+    if not text.strip():
+        diagnostics.add((), "is empty. To write a new file, run `chaosctl new my-test --pattern raft`.")
+    try:
+        data = tomli.loads(text)
+    except RecursionError:
+        diagnostics.add((), f"has more than {MAX_DEPTH} levels of tables or lists.")
+    except ValueError as error:  # TOMLDecodeError, and the error of int() for a number with thousands of digits.
+        _report_syntax_error(str(error), diagnostics)
+    else:
+        if _depth(data) > MAX_DEPTH:
+            diagnostics.add((), f"has more than {MAX_DEPTH} levels of tables or lists.")
+    diagnostics.raise_if_any()
+    return data
+
+
+def _decode_utf8(content: bytes, file: str) -> str:
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise BadInput([diagnostic_without_line(file, "is UTF-16. Save the file as UTF-8.")])
+    try:
+        return content.decode()
+    except UnicodeDecodeError as error:
+        valid_text = content[: error.start].decode()
+        line = valid_text.count("\n") + 1
+        column = len(valid_text) - valid_text.rfind("\n")  # On the first line, `rfind` returns -1, which is right too.
+        problem = f"is not UTF-8 (byte 0x{content[error.start]:02x}). Save the file as UTF-8."
+        raise BadInput([Diagnostic(file, line, column, path="", what=problem)]) from None
+
+
+def _depth(data: TomlTable) -> int:
+    """Return how many levels of tables and lists there are, without recursion: a hostile file has thousands."""
+    depth = 0
+    containers: list[object] = [data]
+    while containers:
+        depth += 1
+        values = [value for container in containers for _, value in children(container)]
+        containers = [value for value in values if isinstance(value, dict | list)]
+    return depth
+
+
+# From tomli's message to ours.
+
+
+def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
+    """Report tomli's error at its position, with advice."""
+    match = _ERROR_POSITION.search(error)
+    if match is None:  # Only the error of int() has no position.
+        diagnostics.add((), "has a number with thousands of digits.")
+        return
+    problem = _TABLE_AS_TUPLE.sub(_as_header, error[: match.start()])
+    line, column = _error_position(match, diagnostics.lines)
+    advice = _advice(problem, line, column, diagnostics.lines)
+    diagnostics.add_at(Span(line, column, width=1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
+
+
+def _as_header(table: re.Match[str]) -> str:
+    """Rewrite ('system', 'roles') as [system.roles]."""
+    name = table[1].replace("', '", ".")
+    return f"[{name}]"
+
+
+def _error_position(position: re.Match[str], lines: list[str]) -> tuple[int, int]:
+    """Return the line and column to show. An error on a blank line moves to the end of the line above."""
+    if position["line"]:
+        line = int(position["line"])
+        column = int(position["column"])
+    else:  # At the end of the document.
+        line = max((number for number, text in enumerate(lines, 1) if text.strip()), default=1)
+        column = len(lines[line - 1]) + 1
+    if line > 1 and column == 1 and not lines[line - 1].strip():
+        return line - 1, len(lines[line - 2]) + 1
+    return line, column
+
+
+def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:
+    """Return a hint with a leading space, or "" if the error is not a common one."""
+    text = lines[line - 1]
+    if problem.startswith("Cannot overwrite"):
+        return _duplicate_key_advice(text, line, lines)
+    if problem.startswith(("Cannot declare", "Cannot mutate")):
+        return " Write each [table] once, and [[faults]] before each fault."
+    for pattern, advice in _COMMON_ERRORS:
+        if match := re.search(pattern, text):
+            return " " + advice.format(*match.groups())
+    if problem.startswith(("Unclosed array", "Unclosed inline")) or column > len(text):
+        return " A bracket or a quote is not closed."
+    return ""
+
+
+def _duplicate_key_advice(text: str, line: int, lines: list[str]) -> str:
+    """Name the earlier line of the same table that sets the key of the line `text`."""
+    key = text.partition("=")[0].strip()
+    for number in range(line - 1, 0, -1):
+        earlier_line = lines[number - 1]
+        earlier_key, equals, _ = earlier_line.partition("=")
+        if equals and earlier_key.strip() == key:
+            return f" Line {number} already sets {key}."
+        if _HEADER.match(earlier_line):
+            break
+    return " This key is already set."

@@ -1,0 +1,223 @@
+"""Builds the model's tables from parsed TOML, and recovers from errors so that one does not hide another.
+
+A misspelt key is reported and then treated as the key that was meant. An invalid value is reported and replaced by its
+default. So the result is always a complete `Experiment`, on which the later checks can look for more errors. If
+`diagnostics` has errors, it must not be run.
+
+Faults and latencies have a *tag*, a key that selects their pydantic class. So `{ kind = "crsh", at = "soon" }` gives
+two errors: the tag is reported and read as "crash", and then the class of a crash rejects `at`.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from typing import NamedTuple, TypeGuard, TypeVar, cast
+
+from pydantic import ConfigDict, TypeAdapter, ValidationError
+from pydantic.fields import FieldInfo
+
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.model import DISTRIBUTIONS, FaultTable, Latency, Table
+from chaosctl.experiment.suggestions import find_misspelling, nearest_name, unknown_name_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.toml.table_errors import TableErrorReporter, fields_by_key
+from chaosctl.experiment.toml.type_hints import dict_value_type, list_item_type, union_members, wrong_type_text
+from chaosctl.experiment.values import TomlTable, parse_duration, short_toml_text
+
+T = TypeVar("T", bound=Table)
+
+
+class _SelectedModel(NamedTuple):
+    """The model that a table's tag selects, and the table with its tag corrected."""
+
+    model: type[Table]
+    raw: TomlTable
+    knows_all_keys: bool
+    """False if the tag matches no subclass, so that `model` is only the base class."""
+
+
+class _Tag(NamedTuple):
+    """The key that selects a subclass of `base_model`, and its valid values."""
+
+    key: str
+    noun: str
+    """What messages call its value."""
+    base_model: type[Table]
+    names: tuple[str, ...]
+    load_model: Callable[[str], type[Table]]
+
+
+class TableBuilder:
+    """Builds the tables of one file."""
+
+    def __init__(
+        self, catalogue: Catalogue, diagnostics: Diagnostics, option_names_by_table: Mapping[str, Collection[str]]
+    ) -> None:
+        self.catalogue = catalogue
+        self.diagnostics = diagnostics
+        self.reporter = TableErrorReporter(catalogue, diagnostics, option_names_by_table)
+
+    def build(self, model: type[T], raw: TomlTable, path: KeyPath = ()) -> T:
+        """Build a table from parsed TOML, and report its errors. Invalid fields get their default or None."""
+        subclass, raw, knows_all_keys = self._select_model(model, raw, path)
+        fields = fields_by_key(subclass)
+        if knows_all_keys:
+            raw = self.reporter.correct_keys(subclass, raw, path, list(fields))
+
+        # We build nested tables ourselves, so that each recovers from its own errors. pydantic then accepts them as
+        # they are. TOML has no null, so None can only mean that a value was invalid and has been reported.
+        values = {}
+        for key, raw_value in raw.items():
+            if key not in fields:
+                continue
+            value = self._build_value(fields[key], raw_value, (*path, key))
+            if value is not None:
+                values[key] = value
+
+        try:
+            return cast("T", subclass.model_validate(values))
+        except ValidationError as rejection:
+            for error in rejection.errors(include_url=False):
+                self.reporter.report_pydantic_error(error, fields, raw, path)
+                if error["loc"]:  # Otherwise it concerns the whole table.
+                    values.pop(str(error["loc"][0]), None)
+        return cast("T", _with_fallbacks(subclass, values))
+
+    def _select_model(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _SelectedModel:
+        """Select the subclass of a tagged model. Other models stay as they are."""
+        if model is FaultTable:
+            tag = _Tag("kind", "fault", FaultTable, self.catalogue.faults, self.catalogue.load_fault)
+        elif model is Latency:
+            tag = _Tag("distribution", "distribution", Latency, tuple(DISTRIBUTIONS), DISTRIBUTIONS.__getitem__)
+        else:
+            return _SelectedModel(model, raw, knows_all_keys=True)
+        return self._select_by_tag(tag, raw, path)
+
+    def _select_by_tag(self, tag: _Tag, raw: TomlTable, path: KeyPath) -> _SelectedModel:
+        """Select a model by the table's tag, or by the closest valid name if the tag is misspelt."""
+        misspelt_key = find_misspelling(tag.key, raw)
+        if misspelt_key is not None:
+            raw = self.reporter.correct_misspelt_key(raw, misspelt_key, tag.key, path)
+        name = raw.get(tag.key)
+        if isinstance(name, str) and name in tag.names:
+            return _SelectedModel(tag.load_model(name), raw, knows_all_keys=True)
+
+        tag_path = (*path, tag.key)
+        if name is None:
+            self.diagnostics.add(tag_path, f"is missing. Valid: {', '.join(sorted(tag.names))}.", at_key=True)
+        elif not isinstance(name, str):
+            self.diagnostics.add(tag_path, wrong_type_text(str, (), name))
+        else:
+            self.diagnostics.add(tag_path, unknown_name_text(tag.noun, name, tag.names))
+            closest = nearest_name(name, tag.names)
+            if closest is not None:
+                return _SelectedModel(tag.load_model(closest), {**raw, tag.key: closest}, knows_all_keys=True)
+
+        # The base class still checks the keys that all kinds share. The empty tag keeps pydantic from reporting it too.
+        return _SelectedModel(tag.base_model, {**raw, tag.key: ""}, knows_all_keys=False)
+
+    def _build_value(self, field: FieldInfo, value: object, path: KeyPath) -> object:
+        """Build the tables within a field's value. Return None if a table is required and the value is not one."""
+        alternatives = union_members(field.annotation)
+        for member in alternatives:
+            if _is_table(member):
+                return self._build_table(member, value, path, must_be_table=len(alternatives) == 1)
+            item_model = list_item_type(member)
+            if _is_table(item_model):
+                return self._build_list(item_model, value, path)
+            value_model = dict_value_type(member)
+            if _is_table(value_model) and isinstance(value, dict):
+                return self._build_named_tables(value_model, value, path)
+        return value
+
+    def _build_named_tables(self, model: type[Table], raw: TomlTable, path: KeyPath) -> dict[str, object]:
+        """Build tables whose names the user chooses, as in `[system.services]`. Other values are left out."""
+        tables = {}
+        for name, value in raw.items():
+            table = self._build_table(model, value, (*path, name), must_be_table=True)
+            if table is not None:
+                tables[name] = table
+        return tables
+
+    def _build_table(self, model: type[Table], value: object, path: KeyPath, *, must_be_table: bool) -> object:
+        """Build one nested table. Any other value is an error if `must_be_table`, and is otherwise left as it is."""
+        if isinstance(value, dict):
+            return self.build(model, value, path)
+        if model is Latency and not isinstance(value, list):
+            return self._constant_latency(value, path)
+        if not must_be_table:
+            return value
+
+        if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
+            name = _header_name(path)
+            self.diagnostics.add((*path, 0), f"must be one table, not a list. Write [{name}].", at_key=True)
+            return self.build(model, value[0], (*path, 0))
+        hint = ' such as { distribution = "constant", mean = "5ms" }' if model is Latency else ""
+        self.diagnostics.add(path, f"must be a table{hint}, not {short_toml_text(value)}.")
+        return None
+
+    def _constant_latency(self, value: object, path: KeyPath) -> Latency | None:
+        """Expand the shorthand `latency = "100ms"`. Return None if the value is not a duration."""
+        try:
+            parse_duration(value)
+        except ValueError as error:
+            self.diagnostics.add(path, str(error))
+            return None
+        return self.build(Latency, {"distribution": "constant", "mean": value}, path)
+
+    def _build_list(self, model: type[Table], value: object, path: KeyPath) -> list[object] | None:
+        """Build a list of tables such as `[[faults]]`. A single table is reported, and counts as a list of one."""
+        name = _header_name(path)
+        if isinstance(value, dict):
+            self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
+            return [self.build(model, value, path)]
+        if not isinstance(value, list):
+            self.diagnostics.add(
+                path, f"must be a list of tables, each under [[{name}]], not {short_toml_text(value)}."
+            )
+            return None
+
+        tables = []
+        for index, item in enumerate(value):
+            table = self._build_table(model, item, (*path, index), must_be_table=True)
+            if table is not None:
+                tables.append(table)
+        return tables
+
+
+def _is_table(annotation: object) -> TypeGuard[type[Table]]:
+    return isinstance(annotation, type) and issubclass(annotation, Table)
+
+
+def _header_name(path: KeyPath) -> str:
+    """Return a table's name as in its TOML header, which has no list indexes."""
+    return ".".join(part for part in path if isinstance(part, str))
+
+
+def _with_fallbacks(model: type[Table], values: TomlTable) -> Table:
+    """Construct a table from its valid `values`, with fallbacks for all other fields.
+
+    pydantic has rejected the table as a whole, so this skips its validation. That also skips its conversions, such as
+    "5s" to 5.0, so each value is converted on its own.
+    """
+    fields: TomlTable = {}
+    for name, field in model.model_fields.items():
+        key = field.alias or name
+        fields[name] = _convert_to_field_type(field, values[key]) if key in values else _fallback(field)
+    return model.model_construct(**fields)
+
+
+def _fallback(field: FieldInfo) -> object:
+    """Return the replacement for an invalid or missing value: its default, a table of defaults, or None."""
+    if not field.is_required():
+        return field.get_default(call_default_factory=True)
+    field_type = union_members(field.annotation)[0]
+    return _with_fallbacks(field_type, {}) if _is_table(field_type) else None
+
+
+def _convert_to_field_type(field: FieldInfo, value: object) -> object:
+    """Convert a valid value to the field's type. Nested tables are already built."""
+    is_list_of_tables = isinstance(value, list) and any(isinstance(item, Table) for item in value)
+    if isinstance(value, Table) or is_list_of_tables:
+        return value
+    strict = ConfigDict(strict=True, arbitrary_types_allowed=True)
+    return TypeAdapter(field.rebuild_annotation(), config=strict).validate_python(value)

@@ -1,0 +1,1 @@
+"""Finds the errors of an experiment that no single key shows."""

@@ -1,0 +1,143 @@
+"""Semantic checks of the effects, outcomes and pending work in `[expect]`.
+
+An *effect* is what an operation must cause, such as a row in a table. Its query lists the IDs of the operations that
+caused it. An *outcome* is a set of effects that belong together: an order is either paid, or paid and refunded. A
+*pending* query counts unfinished work, so that chaosctl can tell an effect that is late from one that is lost.
+
+    [expect.effects]
+    payment = { sql = "SELECT order_id FROM payments" }
+    refund = { sql = "SELECT order_id FROM refunds" }
+
+    [expect.outcomes]
+    paid = ["payment"]
+    refunded = ["payment", "refund"]
+"""
+
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, service_placeholders, services_for
+from chaosctl.experiment.model import QUERY_SOURCES, QueryTable
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.requests import check_placeholders
+from chaosctl.experiment.validation.scope import Scope
+
+
+def check_application(scope: Scope) -> None:
+    """Report all errors that concern effects, including keys that need effects if there are none."""
+    experiment = scope.experiment
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    has_invalid_services = any(diagnostics.has_error_at("system", key) for key in ("service", "services"))
+    if has_invalid_services or diagnostics.has_error_at("expect"):
+        return
+
+    if not experiment.expect.effects:
+        _reject_keys_without_effects(scope)
+    elif not system.operations():
+        example = 'operations.order = { post = "/orders/{id}" }'
+        diagnostics.add(("expect", "effects"), f"needs a service with operations, such as {example}.", at_key=True)
+    elif experiment.workload.kind != APPLICATION_WORKLOAD:
+        diagnostics.add(("workload", "kind"), "cannot be chosen: with effects, clients send your `operations`.")
+    else:
+        for name in system.client_facing_services():
+            _check_operations(scope, name)
+        _check_effects(scope)
+        _check_outcomes(scope)
+
+
+def _reject_keys_without_effects(scope: Scope) -> None:
+    """Report the keys that mean nothing in a file without effects."""
+    experiment = scope.experiment
+    system = scope.experiment.system
+
+    given_keys = [key for key in ("outcomes", "pending", "deadline") if getattr(experiment.expect, key)]
+    paths: list[KeyPath] = [("expect", key) for key in given_keys]
+    if experiment.workload.kind == APPLICATION_WORKLOAD:
+        paths.append(("workload", "kind"))
+    for name, service in system.all_services().items():
+        retried_operations = [operation for operation, request in service.operations.items() if request.retries]
+        paths += [(*system.path_of(name), "operations", operation, "retries") for operation in retried_operations]
+
+    for path in paths:
+        scope.diagnostics.add(path, "needs [expect.effects].", at_key=True)
+
+
+def _check_operations(scope: Scope, name: str) -> None:
+    """Check that the effects of each operation of a service can be told from those of others.
+
+    Effects are found by the ID of their operation. So the request must either send `{id}`, or say in `answer` where the
+    response has the ID that the application chose.
+    """
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    service = system.all_services()[name]
+    effects = scope.experiment.expect.effects.values()
+    for operation, request in service.operations.items():
+        path = (*system.path_of(name), "operations", operation)
+        is_name_taken = system.operations()[operation] is not request  # Of two with one name, it keeps the last.
+        if is_name_taken:
+            diagnostics.add(path, "another service has an operation of this name. Rename one.", at_key=True)
+        if request.missing is not None:
+            diagnostics.add((*path, "missing"), "has no meaning beside effects. Remove it.", at_key=True)
+
+        templates = [request.path_by_method(), request.body, request.headers, service.headers]
+        sends_id = "{id" in str(templates)  # Without the closing brace, to find `{id|base64}` too.
+        has_effects = any(effect.operation in (None, operation) for effect in effects)
+        if has_effects and not sends_id and not request.answer:
+            advice = "Send {id}, or set `answer` to the place of the ID. If it has no effects, set their `operation`."
+            diagnostics.add(path, f"has no ID. {advice}", at_key=True)
+
+
+def _check_effects(scope: Scope) -> None:
+    """Check the queries of the effects and of the pending work."""
+    expect = scope.experiment.expect
+    for name, effect in expect.effects.items():
+        path = ("expect", "effects", name)
+        _check_query(scope, effect, path)
+        if effect.queue is not None:
+            scope.diagnostics.add((*path, "queue"), "lists no IDs. It belongs to [expect.pending].", at_key=True)
+        if effect.operation is not None:
+            scope.check_operation(effect.operation, (*path, "operation"))
+    for name, query in expect.pending.items():
+        _check_query(scope, query, ("expect", "pending", name))
+
+
+def _check_outcomes(scope: Scope) -> None:
+    """Check that each outcome lists known effects of one operation."""
+    effects = scope.experiment.expect.effects
+    for name, effect_names in scope.experiment.expect.outcomes.items():
+        path = ("expect", "outcomes", name)
+        if unknown_names := [effect for effect in effect_names if effect not in effects]:
+            scope.diagnostics.add(path, unknown_name_text("effect", unknown_names[0], tuple(effects)))
+            continue
+
+        operations = {effects[effect].operation for effect in effect_names}
+        operations.discard(None)  # An effect of all operations fits any outcome.
+        if not effect_names:
+            scope.diagnostics.add(path, "needs an effect. Otherwise a lost operation would have this outcome.")
+        elif len(operations) > 1:
+            scope.diagnostics.add(path, "mixes the effects of different operations.")
+
+
+def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
+    """Check that a query has one source, such as `sql`, and that it is clear which service answers it."""
+    diagnostics = scope.diagnostics
+    if len(query.sources()) != 1:
+        diagnostics.add(path, f"needs exactly one of {', '.join(QUERY_SOURCES)}.", at_key=True)
+        return
+
+    (source,) = query.sources()
+    candidates = services_for(query, scope.experiment.system)
+    if not candidates:
+        diagnostics.add((*path, source), "no service can answer this kind of query.", at_key=True)
+    elif query.service is None and len(candidates) > 1 and source != "command":  # A command uses the first program.
+        diagnostics.add(path, f"needs `service`. Valid: {join_names(candidates)}.", at_key=True)
+    elif query.service is not None and query.service not in candidates:
+        diagnostics.add((*path, "service"), unknown_name_text(f"service for `{source}`", query.service, candidates))
+
+    if query.get is not None and not query.get.startswith("/"):
+        diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
+    if query.answer and query.get is None:
+        diagnostics.add((*path, "answer"), "needs `get`.", at_key=True)
+    check_placeholders(
+        scope, query.command or query.get, service_placeholders(scope.experiment.system), (*path, source)
+    )

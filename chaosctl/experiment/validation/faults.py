@@ -1,0 +1,300 @@
+"""Semantic checks of `[[faults]]`: targets, triggers and repetitions. fault_order.py checks their start times.
+
+    [[faults]]
+    kind = "crash"                              # The system must support this kind.
+    target = "n2"                               # It must have this node or role.
+    when = { point = "acceptor.accept:pre" }    # The trigger: it must have this message, event or place in its code.
+    count = 3                                   # A fault can repeat only with `when` or `every`.
+
+A fault that does not start makes the verdict `unknown`. If the file shows that it never can, we reject the file instead
+of wasting a run.
+
+Each kind of fault has keys of its own, and this package cannot import the kinds. So such keys are read with `getattr`.
+"""
+
+import re
+from collections.abc import Iterator
+
+from chaosctl.experiment.model import FaultTable, Match, Table, When, means_clients
+from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.fault_order import check_order
+from chaosctl.experiment.validation.scope import LEADER_TARGETS, MAELSTROM_SERVICES, Scope
+from chaosctl.node.pattern import MESSAGE_BROKER
+
+MAX_OCCURRENCES = 10_000
+"""Maximum number of repetitions of one fault in a run."""
+
+POWER_CUT = "lose-unsynced"
+"""The value of a crash's `disk` key that simulates a power cut."""
+
+POINT_SYNTAX = re.compile(
+    r"(?:(?P<node>[^/]+)/)?"
+    r"(?P<name>\*|(?P<role>[a-z0-9-]+)\.(?P<call>[A-Za-z0-9._-]+):(?:pre|post))"
+    r"(?:#(?P<nth>[1-9][0-9]*))?"
+)
+"""A place in a protocol's code, such as `n1/transaction-manager.decision:pre#1`: before the first write of a decision.
+
+Node and occurrence are optional. `*` matches any point.
+"""
+
+
+def check_faults(scope: Scope) -> None:
+    """Report the errors in each fault and in their order."""
+    for number, fault in enumerate(scope.experiment.faults):
+        path: KeyPath = ("faults", number)
+        _check_target(scope, fault, path)
+        _check_supported(scope, fault, path)
+        _check_direction(scope, fault, path)
+        for table, key_path in _nested_tables(fault, path):
+            if isinstance(table, When):
+                check_when(scope, table, key_path)
+            elif isinstance(table, Match):
+                _check_message_filter(scope, table, key_path, may_be_label=fault.can_hit_one_message)
+        if groups := getattr(fault, "groups", None):
+            _check_groups(scope, groups, (*path, "groups"))
+        _check_repetition(scope, fault, path)
+        _check_trial(scope, fault, path)
+
+    check_order(scope)
+
+
+def check_when(scope: Scope, when: When, path: KeyPath) -> None:
+    """Check that a trigger waits for exactly one message, event or point, and that this exists."""
+    trigger_keys = [key for key in ("message", "event", "point") if getattr(when, key) is not None]
+    if len(trigger_keys) != 1 and not scope.diagnostics.has_error_at(*path):
+        actual = f", not {' and '.join(trigger_keys)}" if trigger_keys else ""
+        scope.diagnostics.add(path, f"needs exactly one of message, event and point{actual}.", at_key=True)
+
+    if when.message is None and trigger_keys:
+        for key, word in (("from", when.source), ("to", when.dest)):
+            if word is not None:
+                scope.diagnostics.add((*path, key), f"needs `message`, not `{trigger_keys[0]}`.", at_key=True)
+    if when.with_id and not (when.message and scope.experiment.is_application):
+        scope.diagnostics.add((*path, "with_id"), "needs `message` and [system.services].", at_key=True)
+
+    if when.event is not None:
+        _check_event(scope, when.event, (*path, "event"))
+    _check_message_filter(scope, when, path, may_be_label=True)
+    if when.node is not None and when.node not in LEADER_TARGETS:
+        scope.check_target(when.node, (*path, "node"))
+    if when.point is not None:
+        _check_point(scope, when, path)
+
+
+# What a fault affects.
+
+
+def _check_supported(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    """Report a fault that cannot be applied to this kind of system: a pattern, a node program or a service."""
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    if system.is_external and (key := fault.pattern_only_key()):
+        problem = f'"{getattr(fault, key)}" works only with built-in patterns, not with your own nodes.'
+        diagnostics.add((*path, key), problem)
+    if fault.kind == "command" and scope.pattern is not None:
+        diagnostics.add((*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults.")
+    if getattr(fault, "disk", None) == POWER_CUT and system.command:
+        diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
+    if getattr(fault, "signal", None) == "TERM" and not system.has_services:
+        diagnostics.add((*path, "signal"), '"TERM" needs a service.')
+
+    lacks_amount = fault.kind == "delay" and all(getattr(fault, key, None) is None for key in ("amount", "latency"))
+    if lacks_amount and system.has_services and not diagnostics.has_error_at(*path):
+        diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
+    if fault.kind == "reset" and not system.has_services:
+        diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
+
+
+def _check_target(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    if fault.target is None:
+        return
+    if not fault.target_kinds():
+        scope.diagnostics.add((*path, "target"), f"a {fault.kind} fault has no target. Remove this key.", at_key=True)
+        return
+    if fault.target == []:
+        scope.diagnostics.add((*path, "target"), "must name at least one node or role.")
+    for word, word_path in _words_with_paths(fault.target, (*path, "target")):
+        _check_target_word(scope, fault, word, word_path)
+
+
+def _check_target_word(scope: Scope, fault: FaultTable, word: str, path: KeyPath) -> None:
+    target_kinds = fault.target_kinds()
+    if fault.kind == "disk" and word == MESSAGE_BROKER:
+        scope.diagnostics.add(path, "disk faults cannot affect a message broker. Choose a node or a database server.")
+    elif "node" in target_kinds:
+        scope.check_target(
+            word, path, may_be_server="server" in target_kinds, may_be_maelstrom_service="service" in target_kinds
+        )
+    else:
+        scope.check_database(word, path)
+
+
+def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    """Check a fault's `from`, `to` and `message`.
+
+    Only faults that have the key `message`, such as a loss, may name clients. A one-way partition may not, because a
+    client is always on the side of its node.
+    """
+    fields = type(fault).model_fields
+    is_message_fault = "message" in fields
+    for name in ("source", "dest"):
+        if name not in fields:
+            continue
+        key = fields[name].alias or name
+        for word, word_path in _words_with_paths(getattr(fault, name), (*path, key)):
+            if is_message_fault and means_clients(word):
+                scope.check_endpoint(word, word_path, may_be_leader_or_all=False)
+            else:
+                scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
+
+    message = getattr(fault, "message", None)
+    if message is not None:
+        scope.check_message(message, (*path, "message"), may_be_label=fault.can_hit_one_message)
+
+
+def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
+    """Check that the groups of a partition are not empty, have no duplicates, and form at least two sides.
+
+    The nodes that no group names form one more group, which a file may call "rest".
+    """
+    first_group_of: dict[str, int] = {}
+    for group_index, group in enumerate(groups):
+        if not group:
+            scope.diagnostics.add((*path, group_index), "is empty. Name at least one node.")
+        for word_index, word in enumerate(group):
+            word_path = (*path, group_index, word_index)
+            scope.check_target(word, word_path, may_be_rest=True, may_be_maelstrom_service=True)
+            if word not in first_group_of:
+                first_group_of[word] = group_index
+            elif problem := _repeated_word_error(scope, word, first_group_of[word], group_index):
+                scope.diagnostics.add(word_path, problem)
+
+    nodes = scope.nodes or ()
+    names_every_node = bool(nodes) and set(nodes) <= set(first_group_of)
+    if names_every_node and "rest" in first_group_of:
+        problem = '"rest" is empty, because the other groups name every node.'
+        scope.diagnostics.add((*path, first_group_of["rest"]), problem)
+    if names_every_node and len(groups) == 1:
+        scope.diagnostics.add(path, "has all nodes in one group, so there is no partition.")
+
+
+def _repeated_word_error(scope: Scope, word: str, first_group: int, group: int) -> str | None:
+    """Return why a word of one group of a partition must not appear again in `group`, or None if it may.
+
+    Each "random" picks another node, so it may appear anywhere. A node may be in two groups, and then reaches both. A
+    choice such as "minority" may not, because it could mean other nodes the second time.
+    """
+    if word == "random":
+        return None
+    if group == first_group:
+        return f'"{word}" appears twice in this group.'
+    if word in (scope.nodes or ()) or word in MAELSTROM_SERVICES:
+        return None
+    return f'"{word}" is already in groups[{first_group}]. Only a node may be in two groups.'
+
+
+# When a fault starts, and how often.
+
+
+def _check_message_filter(scope: Scope, table: When | Match, path: KeyPath, *, may_be_label: bool) -> None:
+    """Check the sender, receiver and type by which a table selects messages."""
+    for key, word in (("from", table.source), ("to", table.dest)):
+        if word is not None:
+            scope.check_endpoint(word, (*path, key))
+    if table.message is not None:
+        scope.check_message(table.message, (*path, "message"), may_be_label=may_be_label)
+
+
+def _check_event(scope: Scope, event: str, path: KeyPath) -> None:
+    # The user's nodes report no events. But if chaosctl can ask a service for its leader, it sees changes of leader.
+    if scope.experiment.system.is_external and not scope.can_ask_service_for_leader:
+        scope.diagnostics.add(path, "your own nodes report no events. Wait for a message instead.")
+    else:
+        scope.check_event(event, path)
+
+
+def _check_point(scope: Scope, when: When, path: KeyPath) -> None:
+    """Check the syntax and names of a point, and that `node` and `nth` do not conflict with it."""
+    point_path = (*path, "point")
+    point = POINT_SYNTAX.fullmatch(when.point or "")
+    if point is None:
+        hint = 'Write a point such as "role.call:pre" or "n1/role.call:post#2".'
+        if POINT_SYNTAX.fullmatch(f"{when.point}:pre"):
+            hint = 'Add ":pre" for before it, or ":post" for after it.'
+        scope.diagnostics.add(point_path, f'"{when.point}" is not a point. {hint}')
+        return
+
+    if scope.lacks_roles:
+        scope.diagnostics.add(point_path, "your own nodes have no points. Wait for a message instead.")
+    elif scope.roles and (role := point["role"]):  # The point `*` has no role.
+        if role in scope.roles:
+            scope.check_point(role, point["call"], point_path)
+        else:
+            scope.diagnostics.add(point_path, unknown_name_text("role", role, scope.roles))
+
+    if point["node"] is not None:
+        scope.check_node(point["node"], point_path)
+        if when.node is not None:
+            scope.diagnostics.add(
+                (*path, "node"), f"the point already names its node, {point['node']}. Remove this key.", at_key=True
+            )
+    # 1 is the default of `nth`, so it is no conflict.
+    if point["nth"] is not None and when.nth not in {1, int(point["nth"])}:
+        scope.diagnostics.add((*path, "nth"), f"the point already has an occurrence, #{point['nth']}. Remove this key.")
+
+
+def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    """Check `duration`, `every` and `count`."""
+    if fault.duration is not None and fault.duration.low == 0:
+        problem = "must be more than 0. Without it, the fault lasts until the workload ends."
+        scope.diagnostics.add((*path, "duration"), problem)
+
+    if fault.every is None:
+        if fault.count is not None and fault.when is None:
+            scope.diagnostics.add((*path, "count"), "needs `every` or `when`.", at_key=True)
+    elif fault.every.low == 0:
+        scope.diagnostics.add((*path, "every"), "must be more than 0.")
+    elif scope.experiment.duration:
+        occurrences = scope.experiment.duration / fault.every.low
+        if fault.count:
+            occurrences = min(occurrences, fault.count)
+        if occurrences > MAX_OCCURRENCES:
+            scope.diagnostics.add((*path, "every"), f"would start the fault more than {MAX_OCCURRENCES} times.")
+
+
+def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    """Check `request`, which only a *trial* has: a fault that hits one request to an application (trial_file.py)."""
+    if not scope.experiment.has_trials:
+        if fault.request is not None:
+            scope.diagnostics.add((*path, "request"), 'needs a file with application = "FILE".', at_key=True)
+        return
+
+    has_schedule = fault.at or fault.every or fault.after
+    if not fault.request or not fault.when or has_schedule:
+        problem = "a trial needs `request` and `when`, and cannot have `at`, `every` or `after`."
+        scope.diagnostics.add(path, problem, at_key=True)
+    else:
+        scope.check_operation(fault.request, (*path, "request"))
+
+
+# Walking through the keys of a fault.
+
+
+def _words_with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
+    """Yield each word with its path, for a key that takes one word or a list."""
+    if isinstance(words, list):
+        for number, word in enumerate(words):
+            yield word, (*path, number)
+    elif words is not None:
+        yield words, path
+
+
+def _nested_tables(table: Table, path: KeyPath) -> Iterator[tuple[Table, KeyPath]]:
+    """Yield the tables inside a table, with their paths."""
+    for name, field in type(table).model_fields.items():
+        value = getattr(table, name, None)
+        if isinstance(value, Table):
+            key_path = (*path, field.alias or name)
+            yield value, key_path
+            yield from _nested_tables(value, key_path)

@@ -1,0 +1,125 @@
+"""Validates `[system.options]` and `[workload.options]` against the struct that a pattern or workload declares.
+
+A pattern is a protocol that chaosctl runs itself, such as Raft, and a workload is what its clients do. The type of a
+field says what the file may write: `retransmit: Timeout = 0.05` allows `retransmit = "80ms"`.
+
+The structs use msgspec, so that node processes need not import pydantic. msgspec stops at the first error, so options
+are checked one by one. Durations such as "50ms" are converted to seconds, and "20%" to 0.2.
+"""
+
+import datetime as dt
+import re
+from functools import cache
+from typing import Any, get_type_hints
+
+import msgspec
+
+from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.toml.type_hints import (
+    dict_value_type,
+    is_duration,
+    is_share,
+    list_item_type,
+    union_members,
+    wrong_type_text,
+)
+from chaosctl.experiment.values import TomlTable, children, parse_duration, parse_share
+
+
+def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> TomlTable:
+    """Return the valid options with durations in seconds, and report the others."""
+    hints = get_type_hints(struct, include_extras=True)
+    annotations = {name: hints[name] for name in struct.__struct_fields__}
+    valid_options = {}
+    for key, value in options.items():
+        option_path = (*path, key)
+        if key not in annotations:
+            diagnostics.add(option_path, unknown_name_text("option", key, sorted(annotations)), at_key=True)
+            if intended_name := nearest_name(key, annotations):  # Report the errors in the value too.
+                _convert(annotations[intended_name], value, option_path, diagnostics)
+            continue
+
+        errors_before = len(diagnostics)
+        converted_value = _convert(annotations[key], value, option_path, diagnostics)
+        is_valid = len(diagnostics) == errors_before
+        if is_valid:
+            valid_options[key] = converted_value
+    _check_struct(struct, valid_options, path, diagnostics)
+    return valid_options
+
+
+@cache  # Called for each of the thousands of runs in a search.
+def duration_options(struct: type[Any]) -> frozenset[str]:
+    """Return the names of the struct's options that are durations, or lists of them."""
+    annotations = get_type_hints(struct, include_extras=True)
+    return frozenset(name for name, annotation in annotations.items() if _holds_duration(annotation))
+
+
+def reject_dates(value: object, path: KeyPath, diagnostics: Diagnostics) -> None:
+    """Report TOML dates and times anywhere in a value, because JSON messages cannot carry them."""
+    if isinstance(value, dt.date | dt.time):
+        diagnostics.add(path, f'must not be a date or time. Write it in quotes: "{value}".')
+    for key, item in children(value):
+        reject_dates(item, (*path, key), diagnostics)
+
+
+def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
+    """Return the value with durations in seconds, and report its errors."""
+    if all(is_duration(member) for member in union_members(annotation)):
+        return _convert_duration(annotation, value, path, diagnostics)
+
+    # Convert the items of a list or table one by one, so that each error points to its item.
+    for member in union_members(annotation):
+        if isinstance(value, list) and (item_type := list_item_type(member)):
+            return [_convert(item_type, item, (*path, index), diagnostics) for index, item in enumerate(value)]
+        if isinstance(value, dict) and (item_type := dict_value_type(member)):
+            return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
+
+    converted = parse_share(value) if any(map(is_share, union_members(annotation))) else value
+    if not _fits(annotation, converted):
+        diagnostics.add(path, wrong_type_text(annotation, (), value))
+    elif isinstance(converted, int | float) and converted < 0:
+        diagnostics.add(path, f"must not be negative, and is {value}.")
+    return converted
+
+
+def _convert_duration(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
+    """Return a duration in seconds, and report its errors. Any other value is returned as it is."""
+    try:
+        seconds = parse_duration(value)
+    except ValueError as error:
+        diagnostics.add(path, str(error))
+        return value
+    if not _fits(annotation, seconds):  # It has the right type and is not negative, so it can only be 0.
+        diagnostics.add(path, "must be more than 0.")
+    return seconds
+
+
+def _fits(annotation: Any, value: object) -> bool:
+    try:
+        msgspec.convert(value, annotation)
+    except msgspec.ValidationError:
+        return False
+    return True
+
+
+def _check_struct(struct: type[Any], valid_options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> None:
+    """Report missing options. If each option is valid, build the struct, whose `__post_init__` may compare them."""
+    required = [field.name for field in msgspec.structs.fields(struct) if field.required]
+    for name in required:
+        if name not in valid_options and not diagnostics.has_error_at(*path, name):
+            diagnostics.add((*path, name), "is missing.", at_key=True)
+    if diagnostics.has_error_at(*path):
+        return
+    try:
+        msgspec.convert(valid_options, struct)
+    except msgspec.ValidationError as error:
+        message = re.sub(r" - at `\$.*`$", "", str(error))  # Remove msgspec's own notation of the place.
+        diagnostics.add(path, message, at_key=True)
+
+
+def _holds_duration(annotation: Any) -> bool:
+    """Return whether the type, or a member of its union, is a duration or a list of durations."""
+    return any(is_duration(member) or is_duration(list_item_type(member)) for member in union_members(annotation))

@@ -1,0 +1,90 @@
+"""Rejects the faults and network settings that chaosctl cannot apply to a service, such as a database or a web server.
+
+chaosctl carries the requests of clients as whole messages, but the traffic between the nodes only as TCP streams or IP
+packets. So `loss = 0.1` between nodes needs `network = "packets"`, and a client has no connection that could be reset.
+If the file names the `endpoints` of nodes that already run, only a fault of the kind "command" can reach them.
+"""
+
+from chaosctl.experiment.model import FaultTable, Match
+from chaosctl.experiment.service import affects_clients, packet_settings
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.fault_order import has_end
+from chaosctl.experiment.validation.scope import Scope
+
+_NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
+_NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
+
+
+def check_service_faults(scope: Scope) -> None:
+    """Check `[network]` and `[[faults]]` of a file that has a service."""
+    _check_packet_settings(scope)
+    _check_client_links(scope)
+    for number, fault in enumerate(scope.experiment.faults):
+        _check_fault(scope, fault, ("faults", number))
+
+
+def check_stepwise(scope: Scope) -> None:
+    """Check that `stepwise` faults can run one at a time: each must start by itself, happen once, and end.
+
+    Trials (one request with one fault) are stepwise too, but have rules of their own in fault_validation.py.
+    """
+    if not scope.experiment.stepwise or scope.experiment.has_trials:
+        return
+    if not scope.experiment.system.has_services:
+        scope.diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
+        return
+    for number, fault in enumerate(scope.experiment.faults):
+        repeats = fault.every or fault.count
+        has_own_start = (fault.at or fault.when) and not fault.after
+        if repeats or not has_own_start or not has_end(scope, fault):
+            problem = "with `stepwise`, a fault needs `at` or `when`, a `duration`, and no `every`, `count` or `after`."
+            scope.diagnostics.add(("faults", number), problem, at_key=True)
+
+
+def _check_packet_settings(scope: Scope) -> None:
+    """Report settings such as `loss` if chaosctl does not carry the packets between the nodes."""
+    service = scope.experiment.system.service
+    for path in packet_settings(scope.experiment):
+        is_fault = path[0] == "faults"
+        if service is None:
+            problem = "cannot affect the TCP streams between services. Use a reset with `probability`."
+            scope.diagnostics.add(path, problem)
+        elif service.endpoints and not is_fault:  # `_check_fault` has better advice for faults.
+            scope.diagnostics.add(path, _NEEDS_START, at_key=True)
+        elif service.network == "streams":
+            scope.diagnostics.add(path, 'needs network = "packets" in [system.service].', at_key=True)
+
+
+def _check_client_links(scope: Scope) -> None:
+    """Report link rules that would duplicate the requests of clients."""
+    for number, rule in enumerate(scope.experiment.network.links):
+        if rule.duplicate and rule.selects_clients:
+            scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
+
+
+def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    """Report a fault that cannot affect a service.
+
+    Between the nodes of a single service, chaosctl sees only streams or packets. So a fault that names a message type
+    can only mean the requests of clients. In an application, chaosctl also sees the messages between the services.
+    """
+    service = scope.experiment.system.service
+    if service and service.endpoints and fault.kind != "command":
+        scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
+        return
+
+    match = getattr(fault, "match", None)
+    selects_messages = bool(match or getattr(fault, "message", None))
+    hits_single_messages = scope.experiment.is_application and selects_messages
+    if fault.kind == "reset" and affects_clients(fault) and not hits_single_messages:
+        scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
+    if fault.kind == "duplicate" and affects_clients(fault):
+        scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
+
+    if isinstance(match, Match) and match.message is None:
+        if scope.experiment.is_application:
+            meaning = 'a label such as "INSERT payments"'
+        else:
+            meaning = "a client's operation: chaosctl sees no single messages between the nodes of a service"
+        problem = f"needs `message`, {meaning}."
+        scope.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)

@@ -1,0 +1,329 @@
+"""Semantic checks of the service in `[system.service]`, or of the named ones in `[system.services]`.
+
+One of three keys defines a service, and decides which other keys it may have:
+
+    kind = "etcd"                             # A system that chaosctl knows. It needs no commands or requests.
+    start = ["./kvd", "{listen:8080}"]        # The user's program, which chaosctl starts.
+    endpoints = ["http://10.0.0.1:8080"]      # The user's program, which already runs.
+
+Clients send a program's `operations`. Either their names fit a standard workload, as `read` and `write` do, or
+`[expect.effects]` says what each one must cause. service_fault_validation.py checks the faults of a service.
+"""
+
+import re
+from collections.abc import Iterable
+
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, SERVER_PORTS, service_placeholders
+from chaosctl.experiment.model import ServiceTable, is_client
+from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
+from chaosctl.experiment.promises import PROMISES, promises_for
+from chaosctl.experiment.service import INTERFACES
+from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.options import check_options
+from chaosctl.experiment.validation.requests import check_placeholders, check_ready, check_request
+from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope, find_system
+from chaosctl.experiment.validation.service_faults import check_service_faults, check_stepwise
+from chaosctl.support.masking import expand, references
+
+SINGLE_SERVICE_PATH: KeyPath = ("system", "service")
+
+START_KEYS = ("start", "folder", "ready", "environment")
+"""The keys that say how chaosctl starts a node."""
+
+HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "ca_file", "tls_name")
+"""The keys that say how clients use a node."""
+
+HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
+"""The workloads that clients can send as HTTP requests."""
+
+
+def check_service(scope: Scope) -> None:
+    """Report all errors that concern the service, including keys that need a service if there is none."""
+    _check_promises(scope)
+    check_stepwise(scope)
+    system = scope.experiment.system
+    if system.environment and not any(service.start for service in system.all_services().values()):
+        scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
+    if not system.has_services:
+        return
+    if system.services and scope.diagnostics.has_error_at("system", "services"):
+        return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
+
+    for name, service in system.services.items():
+        _check_named_service(scope, name, service)
+    if system.service is not None:
+        _check_single_service(scope, system.service)
+    if system.service is not None and system.service.kind is not None:
+        _check_known_system(scope, system.service, system.service.kind)
+    else:
+        _check_programs(scope)
+    check_service_faults(scope)
+
+
+def _check_promises(scope: Scope) -> None:
+    """Check that only a service declares weaker guarantees in `expect.promise`, and that they fit its workload."""
+    experiment = scope.experiment
+    path = ("expect", "promise")
+    if not experiment.system.has_services:
+        if experiment.expect.promise:
+            scope.diagnostics.add(path, "needs [system.service].", at_key=True)
+        return
+    valid_names = promises_for(experiment.workload.kind or "")
+    for name in experiment.expect.promises:
+        if name not in PROMISES:
+            scope.diagnostics.add(path, unknown_name_text("promise", name, valid_names))
+        elif name not in valid_names:
+            advice = " Or set `times` of an effect." if experiment.expect.effects else ""
+            problem = f'"{name}" does not fit these operations. Valid: {join_names(valid_names)}.'
+            scope.diagnostics.add(path, problem + advice)
+
+
+# What differs between `[system.service]` and `[system.services]`
+
+WHOLE_SYSTEM_KEYS = ("endpoints", "options", "network", "capture")
+"""The keys that concern a whole system, and so cannot differ between its services."""
+
+SERVER_KEYS = ("kind", "start_timeout")
+"""The only keys of a database or broker beside other services."""
+
+ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
+"""The only keys of a program that runs once, such as a migration."""
+
+RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
+"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
+
+
+def _check_single_service(scope: Scope, service: ServiceTable) -> None:
+    _reject_keys(scope, service, ("once", "stub"), SINGLE_SERVICE_PATH, "needs other services, in [system.services].")
+    if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
+        scope.diagnostics.add((*SINGLE_SERVICE_PATH, "replicas"), "differs from `system.nodes`. Remove one of them.")
+    if service.kind is None:
+        _reject_keys(scope, service, ("options",), SINGLE_SERVICE_PATH, "needs `kind`, the system that has them.")
+
+
+def _check_named_service(scope: Scope, name: str, service: ServiceTable) -> None:
+    diagnostics = scope.diagnostics
+    path = ("system", "services", name)
+    if name in RESERVED_SERVICE_NAMES or is_client(name):
+        diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
+    elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
+        diagnostics.add(path, 'is not a valid name. Use letters, digits and "_", such as "mail_worker".', at_key=True)
+
+    if service.kind is not None and service.kind not in SERVER_PORTS:
+        diagnostics.add((*path, "kind"), unknown_name_text("server", service.kind, tuple(SERVER_PORTS)))
+    if service.kind or service.once:
+        defining_key = "kind" if service.kind else "once"
+        allowed_keys = SERVER_KEYS if service.kind else ONCE_KEYS
+        other_keys = [key for key in ServiceTable.model_fields if key not in allowed_keys]
+        _reject_keys(scope, service, other_keys, path, f"cannot stand beside `{defining_key}`.")
+    else:
+        _reject_keys(
+            scope, service, WHOLE_SYSTEM_KEYS, path, "is only for a system of one service, in [system.service]."
+        )
+
+
+def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path: KeyPath, problem: str) -> None:
+    """Report `problem` at each of these keys that differs from its default."""
+    for key in keys:
+        if getattr(service, key) != ServiceTable.model_fields[key].get_default():
+            scope.diagnostics.add((*path, key), problem, at_key=True)
+
+
+# A single service with a `kind`
+
+
+def _check_known_system(scope: Scope, service: ServiceTable, kind: str) -> None:
+    """Check that `kind` names a system, and that this supports the network, nodes, options and workload."""
+    diagnostics = scope.diagnostics
+    system_class = find_system(kind, scope.catalogue)
+    if system_class is None:
+        problem = unknown_name_text("system", kind, scope.catalogue.systems)
+        diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), problem)
+        return
+
+    problem = "cannot stand beside `kind`, which already describes the system."
+    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS), SINGLE_SERVICE_PATH, problem)
+
+    # If the system's class names a network, the system works with no other.
+    network = system_class.defaults.get("network", service.network)
+    if service.network != network:
+        diagnostics.add((*SINGLE_SERVICE_PATH, "network"), f'must be "{network}" for this system.')
+    if not system_class.is_cluster and scope.experiment.system.nodes != 1:
+        diagnostics.add(("system", "nodes"), f"must be 1: nodes of {kind} would not know each other.")
+    check_options(system_class.Options, service.options, (*SINGLE_SERVICE_PATH, "options"), diagnostics)
+    _check_supported_workloads(scope, system_class.__name__, system_class.workloads)
+
+
+def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[str, ...]) -> None:
+    """Check that the workloads of a system's class exist, and include that of the experiment."""
+    workload = scope.experiment.workload.kind
+    if invalid := [name for name in supported if name not in INTERFACES]:
+        problem = unknown_name_text("workload", invalid[0], tuple(INTERFACES))
+        scope.diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), f"{class_name}.workloads: {problem}")
+    elif workload is not None and workload not in supported:
+        problem = f'this system cannot have the workload "{workload}". Valid: {join_names(supported)}.'
+        scope.diagnostics.add(("workload", "kind"), problem)
+
+
+# Programs, with `start` or `endpoints`
+
+MEMBER_PLACEHOLDERS = ("address", "name", "number")
+"""The placeholders that the template in `member` may use."""
+
+ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
+
+
+def _check_programs(scope: Scope) -> None:
+    """Check each service that is the user's program, and the operations of those that clients use."""
+    system = scope.experiment.system
+    check_placeholders(scope, system.environment, service_placeholders(system), ("system", "environment"))
+    for name, service in system.all_services().items():
+        if service.kind is None:
+            _check_program(scope, service, system.path_of(name))
+
+    if not system.client_facing_services():
+        example = 'operations.order = { post = "/orders/{id}" }'
+        problem = f"no service has operations. Add one, such as {example}."
+        scope.diagnostics.add(("system", "services"), problem, at_key=True)
+    for name in system.client_facing_services():
+        path = (*system.path_of(name), "operations")
+        if not scope.diagnostics.has_error_at(*path):
+            _check_workload(scope, system.all_services()[name], path)
+
+
+def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    for key in START_KEYS:
+        check_placeholders(scope, getattr(service, key), service_placeholders(scope.experiment.system), (*path, key))
+    check_ready(scope, service.ready, (*path, "ready"))
+    _check_headers(scope, service, (*path, "headers"))
+    _check_login_leader_and_setup(scope, service, path)
+    _check_member_template(scope, service.member, (*path, "member"))
+    if not scope.diagnostics.has_error_at(*path):  # An invalid key would also count as missing.
+        if service.endpoints is None:
+            _require_start(scope, service, path)
+        else:
+            _check_endpoints(scope, service, service.endpoints)
+
+
+def _check_headers(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Check the headers that all requests share. They may use the placeholders of any operation."""
+    if scope.experiment.workload.kind in HTTP_WORKLOADS:
+        arguments: set[str] = set()
+        for operation in service.operations:
+            arguments.update(_argument_placeholders(scope, operation))
+        check_placeholders(scope, service.headers, (*sorted(arguments), *_shared_placeholders(scope, service)), path)
+
+
+def _check_login_leader_and_setup(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    has_error = scope.diagnostics.has_error_at
+    extra_names = _shared_placeholders(scope, service)
+    if service.login and not has_error(*path, "login"):
+        check_request(scope, service.login, extra_names=(), path=(*path, "login"))
+    if service.leader and not has_error(*path, "leader"):
+        check_request(scope, service.leader, extra_names, (*path, "leader"))
+    if not has_error(*path, "setup"):
+        for number, request in enumerate(service.setup):
+            check_request(scope, request, extra_names, (*path, "setup", number))
+
+
+def _check_member_template(scope: Scope, template: str, path: KeyPath) -> None:
+    """Check the template for one node in a list such as `{members:7000}`."""
+    for match in placeholders(template):
+        if match["name"] not in MEMBER_PLACEHOLDERS:
+            scope.diagnostics.add(
+                path, f"unknown placeholder {match[0]}.{suggestion(match['word'], MEMBER_PLACEHOLDERS)}"
+            )
+    if "{address}" not in template:
+        scope.diagnostics.add(path, 'must contain {address}, such as "{name}=http://{address}".')
+
+
+def _require_start(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Require the keys with which chaosctl starts a program and finds out that it is ready."""
+    if service.start is None:
+        if path == SINGLE_SERVICE_PATH:
+            alternative = "`endpoints` of a running service"
+        else:
+            alternative = '`kind` of a server, such as "postgresql"'
+        scope.diagnostics.add((*path, "start"), f"is missing. Or name the {alternative}.", at_key=True)
+    if service.ready is None and (service.operations or service.setup or service.leader):
+        problem = 'is missing. A service with requests needs `ready`, such as "http://{listen:8080}/health".'
+        scope.diagnostics.add((*path, "ready"), problem, at_key=True)
+
+
+def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str]) -> None:
+    """Require one valid endpoint per node, and no key that is about starting nodes."""
+    if conflicting := [key for key in (*START_KEYS, "setup", "network") if getattr(service, key)]:
+        problem = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
+        scope.diagnostics.add((*SINGLE_SERVICE_PATH, conflicting[0]), problem, at_key=True)
+    for number, endpoint in enumerate(endpoints):
+        address = expand(endpoint)
+        has_unset_variable = bool(references(address))  # Only `chaosctl run` needs the environment.
+        if not has_unset_variable and not ENDPOINT_SYNTAX.fullmatch(address):
+            problem = 'must be an address without a path, such as "http://10.0.0.1:8080".'
+            scope.diagnostics.add((*SINGLE_SERVICE_PATH, "endpoints", number), problem)
+    if scope.nodes is not None and len(scope.nodes) != len(endpoints):
+        scope.diagnostics.add(("system", "nodes"), f"must be {len(endpoints)}, one for each endpoint.")
+
+
+# The operations of a program, and the workload that sends them
+
+
+def _check_workload(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Check that the file names or implies a workload for services, and has valid requests for it."""
+    workload = scope.experiment.workload.kind
+    if workload is None:
+        _report_unknown_operations(scope, service, path)
+    elif workload in HTTP_WORKLOADS:
+        if workload in INTERFACES:
+            _check_interface(scope, service, workload, path)
+        for name, request in service.operations.items():
+            if workload == APPLICATION_WORKLOAD or name in INTERFACES[workload].operations:
+                extra_names = (*_argument_placeholders(scope, name), *_shared_placeholders(scope, service))
+                check_request(scope, request, extra_names, (*path, name))
+    elif workload in scope.catalogue.workloads:  # validation.py reports an unknown one.
+        problem = f'a service cannot have the workload "{workload}". Valid: {join_names(tuple(INTERFACES))}.'
+        scope.diagnostics.add(("workload", "kind"), problem)
+
+
+def _report_unknown_operations(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Report operations that nothing could judge: they have no effects, and fit no workload."""
+    advice = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
+    standard_names = sorted({name for interface in INTERFACES.values() for name in interface.operations})
+    unknown_names = [name for name in service.operations if name not in standard_names]
+    misspelt_names = [name for name in unknown_names if nearest_name(name, standard_names)]
+    for name in misspelt_names:
+        problem = unknown_name_text("operation", name, standard_names)
+        scope.diagnostics.add((*path, name), f"{problem} {advice}", at_key=True)
+    if misspelt_names:
+        return
+
+    choices = "; ".join(f"{join_names(interface.operations)} ({name})" for name, interface in INTERFACES.items())
+    problem = "do not fit together" if service.operations else "are missing"
+    scope.diagnostics.add(path, f"{problem}. Choose those of one workload: {choices}. {advice}", at_key=True)
+
+
+def _check_interface(scope: Scope, service: ServiceTable, workload: str, path: KeyPath) -> None:
+    """Check that the operations are exactly those that the workload sends."""
+    interface = INTERFACES[workload]
+    requests = service.operations
+    for name in requests:
+        if name not in interface.operations:
+            scope.diagnostics.add((*path, name), f"{workload} has no such operation. Remove it.", at_key=True)
+    for name in interface.operations:
+        # Clients send an optional operation if the workload's option of the same name gives it a share: `cas = 0.2`.
+        is_sent = name not in interface.optional or scope.experiment.workload.options.get(name)
+        if is_sent and name not in requests:
+            scope.diagnostics.add(path, f"{name} is missing: clients of {workload} use it.", at_key=True)
+
+
+def _argument_placeholders(scope: Scope, operation: str) -> tuple[str, ...]:
+    """Return the placeholders that the workload fills in for an operation."""
+    interface = INTERFACES.get(scope.experiment.workload.kind or "")
+    return (*interface.arguments_by_operation.get(operation, ()), "id") if interface else ("id",)
+
+
+def _shared_placeholders(scope: Scope, service: ServiceTable) -> tuple[str, ...]:
+    """Return the placeholders that every request after the login may have."""
+    addresses = service_placeholders(scope.experiment.system)
+    return ("token", *addresses) if service.login else addresses

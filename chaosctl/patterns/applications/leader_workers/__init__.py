@@ -1,0 +1,55 @@
+"""A leader gives tasks to workers, and a standby takes over when the leader fails.
+
+Many systems have this centralised design. They differ in what survives a crash of the leader. A hot standby gets every
+change at once, a cold one a copy from time to time, and without a standby there is only the leader's disk. The standby
+takes over by itself, or when an operator orders it.
+
+Two nodes and a heartbeat cannot tell a crashed leader from an isolated one. So timeouts only decide when a standby asks
+to lead. A majority of all nodes decides whether it may: they are the arbiters, and refuse every older leader. So a task
+is never lost once a client was told of it, and it has one effect.
+
+Each design has a cost. A cold standby must start, load its copy, and ask every worker for what the copy lacks. With a
+hot standby, the leader waits for it at every change. If that standby fails, the leader stalls until a majority has
+recorded that the standby may not take over. Without a standby, no task is done while the leader is down. Messages may
+be lost, late or doubled, and a node comes back from a crash with what it synced.
+
+The leader and its standbys all have the role *supervisor*. The three roles are in supervisor.py, worker.py and
+arbiter.py. messages.py shows the messages that a task passes through.
+"""
+
+from chaosctl.node.pattern import Pattern, Placement, Variants
+from chaosctl.patterns.applications.leader_workers.arbiter import Arbiter
+from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
+from chaosctl.patterns.applications.leader_workers.supervisor import Supervisor
+from chaosctl.patterns.applications.leader_workers.worker import Worker
+
+
+def place_roles(nodes: list[str]) -> Placement:
+    """Make n1 (the first leader) and n2 supervisors, the other nodes workers, and all nodes arbiters."""
+    # With fewer than three nodes, none is left to be a worker, so the last node is one too.
+    return {"supervisor": nodes[:2], "worker": nodes[2:] or nodes[-1:], "arbiter": nodes}
+
+
+LEADER_WORKERS = Pattern(
+    name="leader-workers",
+    summary="A leader gives tasks to workers. Standby: none, hot or cold, switched manually or automatically",
+    roles={"supervisor": Supervisor, "worker": Worker, "arbiter": Arbiter},
+    workloads=("tasks",),
+    checks=(
+        "no-task-lost",
+        "one-effect-a-task",
+        "obedience",
+        "election-safety",
+        "one-leader-serves",
+        "manual-means-manual",
+        "recovery-point",
+    ),
+    options=LeaderWorkersOptions,
+    placement=place_roles,
+    leader_event="became_leader",
+    stepped_down_event="stepped_down",
+    settle=1.0,  # Seconds without requests, in which tasks can finish before clients read for the last time.
+    broken=Variants("chaosctl.patterns.applications.leader_workers.broken:BROKEN"),
+    sometimes=("promoted",),
+    serving_role="arbiter",
+)

@@ -1,0 +1,379 @@
+"""The messages and events of the pattern `leader-workers`.
+
+An *epoch* is the term of one leader. The leader's *table* has an `Entry` for every task. A task may be executed more
+than once, and each execution is a *run*, of which only one counts. Without faults, a task takes this way:
+
+    client --Submit--> arbiter --Accept--> leader --Assign--> worker --Done--> leader --Release--> worker
+
+A *supervisor* is a node that leads or stands by to take over. A majority of the *arbiters* decides which one leads. A
+hot standby gets every change of the table at once, and a cold one gets the whole table from time to time.
+"""
+
+from collections.abc import Sequence
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Message, Request
+
+Reason = Literal["itself", "operator", "detector", "election"]
+"""Why a supervisor tries to lead: it was the last leader, an operator ordered it, or it suspects the leader and is the
+standby ("detector") or one of several candidates ("election").
+"""
+
+ViewId = tuple[int, int]
+"""The epoch and the version of a view. A higher one is newer."""
+
+
+class Fence(NamedTuple):
+    """Names one assignment of a task. Each assignment has a higher fence than the one before.
+
+    A worker reports the fence with its result. So the leader can tell the result of the latest assignment from that of
+    a slow worker, which it has replaced.
+    """
+
+    epoch: int
+    number: int
+
+
+NO_FENCE = Fence(epoch=0, number=0)
+"""Lower than the fence of every assignment."""
+
+
+# Values inside messages.
+
+
+class View(msgspec.Struct, frozen=True):
+    """The leader of an epoch, and the supervisors that have its table. `version` counts the changes in the epoch."""
+
+    epoch: int = 0
+    version: int = 0
+    leader: str = ""
+    in_sync: Sequence[str] = ()
+
+    @property
+    def sort_key(self) -> ViewId:
+        """Return what orders views."""
+        return self.epoch, self.version
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """A task in the leader's table: its latest assignment, and the run that counts, or "" while the task is open."""
+
+    task: int
+    fence: Fence
+    worker: str
+    run: str = ""
+
+    @property
+    def sort_key(self) -> tuple[bool, Fence]:
+        """Return what orders the states of a task: an open one before a finished one, then by assignment."""
+        return bool(self.run), self.fence
+
+
+class Order(msgspec.Struct, frozen=True):
+    """One task of an assignment."""
+
+    task: int
+    fence: Fence
+
+
+class HeldTask(msgspec.Struct, frozen=True):
+    """A task that a worker holds. `run` names the finished run, and is empty while the task is not done."""
+
+    task: int
+    fence: Fence
+    run: str = ""
+
+
+# Clients. Any arbiter forwards their requests to the leader.
+
+
+class Submit(Request):
+    """A client wants this task to be done, once."""
+
+    task: int
+
+
+class SubmitOk(Message):
+    """The task is done, and this run of it counts."""
+
+    run: str
+
+
+class Audit(Message):
+    """A client asks which tasks are done."""
+
+
+class AuditOk(Message):
+    """The run that counts for each task that is done."""
+
+    runs: dict[str, str]
+
+
+class Accept(Request):
+    """An arbiter forwards a client's task to the leader."""
+
+    task: int
+
+
+class Review(Message):
+    """An arbiter forwards a client's audit to the leader."""
+
+
+# Between supervisors and arbiters: who leads.
+
+
+class Ask(Message):
+    """A supervisor asks who leads. `survey` numbers its questions, so that late answers do not count."""
+
+    survey: int
+
+    is_periodic = True
+
+
+class Told(Message):
+    """The newest view that this arbiter has, and whether it suspects the leader in it."""
+
+    survey: int
+    view: View
+    is_suspected: bool
+
+    is_periodic = True
+
+
+class Claim(Message):
+    """A supervisor wants to lead this epoch."""
+
+    epoch: int
+
+    caption = "claim, epoch {epoch}"
+
+
+class Claimed(Message):
+    """I promise: I obey no older epoch any more. `view`: the newest one that I have."""
+
+    epoch: int
+    view: View
+
+    caption = "claimed, epoch {epoch}"
+
+
+class Lead(Message):
+    """The leader tells the arbiters its view. It repeats this as a heartbeat."""
+
+    view: View
+
+    is_periodic = True
+
+
+class Followed(Message):
+    """The view is on disk here."""
+
+    epoch: int
+    version: int
+
+    is_periodic = True
+
+
+class Deposed(Message):
+    """I refuse, because there is a higher epoch."""
+
+    epoch: int
+
+
+# Between the leader and its standbys. A *session* lasts from a `Join` until the leader drops the standby.
+
+
+class Beat(Message):
+    """The leader's heartbeat to the other supervisors. `session` is 0 if the receiver must join first."""
+
+    epoch: int
+    session: int
+
+    is_periodic = True
+
+
+class InStep(Message):
+    """I am running, and have saved what I got when I joined."""
+
+    epoch: int
+    session: int
+
+    is_periodic = True
+
+
+class Join(Message):
+    """A supervisor joins the leader, and sends it its own table: the leader may not know all tasks in it."""
+
+    epoch: int
+    entries: list[Entry]
+
+    caption = "join"
+
+
+class Joined(Message):
+    """The leader's table, which replaces that of the standby."""
+
+    session: int
+    entries: list[Entry]
+
+    caption = "joined"
+
+
+class Append(Message):
+    """Changes of the leader's table, for a hot standby."""
+
+    epoch: int
+    session: int
+    entries: list[Entry]
+
+    caption = "append to the standby"
+
+
+class AppendOk(Message):
+    """The changes are on disk here."""
+
+
+class Checkpoint(Message):
+    """The leader's whole table, for a cold standby."""
+
+    epoch: int
+    session: int
+    number: int
+    entries: list[Entry]
+
+    caption = "checkpoint"
+
+
+class CheckpointOk(Message):
+    """The table is on disk here."""
+
+
+# Between the leader and the workers.
+
+
+class Assign(Message):
+    """The leader gives tasks to a worker."""
+
+    epoch: int
+    orders: list[Order]
+
+    caption = "assign, epoch {epoch}"
+
+
+class Done(Message):
+    """A worker has done a task. It repeats this until the leader releases the result."""
+
+    held: HeldTask
+
+    caption = "done"
+
+
+class Release(Message):
+    """The leader needs this result no longer."""
+
+    task: int
+
+    caption = "release"
+
+
+class Recall(Message):
+    """A new leader asks a worker what it has. From now on the worker obeys this epoch."""
+
+    epoch: int
+
+
+class Recalled(Message):
+    """All tasks and results that this worker has."""
+
+    epoch: int
+    held: list[HeldTask]
+
+    caption = "recalled"
+
+
+# Events.
+
+
+class LeadsEpoch(Event, tag="became_leader"):
+    """A supervisor began to lead this epoch."""
+
+    epoch: int
+    by: Reason
+
+    caption = "leads epoch {epoch}"
+
+
+class SteppedDown(Event):
+    """A leader knows that it leads no longer."""
+
+    epoch: int
+    why: str
+
+    caption = "steps down"
+
+
+class Promoted(Event):
+    """A standby took over from another leader."""
+
+    epoch: int
+    by: Reason
+
+
+class Serving(Event):
+    """A leader accepts requests. `tasks` counts its tasks, `done` the finished ones."""
+
+    epoch: int
+    tasks: int
+    done: int
+
+    caption = "serves, knows {tasks} tasks"
+
+
+class Recovered(Event):
+    """A new leader learned this task from a worker. `run` is empty if the task is not done."""
+
+    epoch: int
+    task: int
+    run: str
+
+
+class TaskAccepted(Event, tag="accepted"):
+    """A leader has a new task in its table."""
+
+    epoch: int
+    task: int
+
+
+class Assigned(Event):
+    """A leader gave a task to this worker."""
+
+    epoch: int
+    task: int
+    worker: str
+
+
+class Finished(Event):
+    """A task is done, and this run of it counts."""
+
+    epoch: int
+    task: int
+    run: str
+
+
+class Obeyed(Event):
+    """A worker accepts nothing from older epochs any more."""
+
+    epoch: int
+    leader: str
+
+
+class Started(Event):
+    """A worker started a task."""
+
+    epoch: int
+    task: int
+
+    caption = "runs task {task}, epoch {epoch}"

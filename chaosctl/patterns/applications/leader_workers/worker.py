@@ -1,0 +1,125 @@
+"""The worker of the pattern `leader-workers`: it runs tasks, and reports their results to the leader.
+
+Workers are also the leader's last backup. A cold standby has only an old checkpoint, so when it takes over, it asks
+every worker for the tasks and results that it holds (`Recall`). That is why a worker keeps each result on disk until
+the leader releases it.
+
+An *epoch* is the term of one leader, and a worker obeys only the highest one that it has seen. A *fence* numbers the
+assignments of one task, so that a worker can ignore an assignment that is repeated or out of date.
+"""
+
+from dataclasses import dataclass
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.applications.leader_workers.messages import (
+    NO_FENCE,
+    Assign,
+    Done,
+    Fence,
+    HeldTask,
+    Obeyed,
+    Recall,
+    Recalled,
+    Release,
+    Started,
+)
+from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
+
+
+class Worker(Role[LeaderWorkersOptions]):
+    """Does the tasks that the newest leader assigns, and keeps each result until that leader releases it.
+
+    A result is on disk before it is reported. A task may run twice, after a crash or a timeout. The leader decides
+    which run counts.
+    """
+
+    async def start(self) -> None:
+        """Restart with the epoch and the results that were synced. A task that was running is lost."""
+        obeyed: tuple[int, str] = self.store.get("obeyed", tuple[int, str], (0, ""))
+        self.epoch, self.leader = obeyed
+        self.results: dict[int, HeldTask] = {held.task: held for held in self.store.scan("held/", HeldTask).values()}
+        self.jobs: dict[int, Job] = {}  # By task, in the order in which they will run.
+        self.is_working = False
+        self.spawn(self.resend_results)
+
+    def is_over(self, epoch: int) -> bool:
+        """Return whether this worker has seen a higher epoch, and so accepts nothing from this one."""
+        return epoch < self.epoch
+
+    async def obey(self, epoch: int, leader: str) -> None:
+        """Enter a higher epoch. Return when it is on disk: no crash may let an older leader assign tasks again."""
+        if epoch > self.epoch:
+            self.epoch, self.leader = epoch, leader
+            for job in self.jobs.values():
+                # The new leader has this task in its table, or learns of it from our answer to `Recall`. So the task
+                # goes on, and its `Started` event names the new epoch.
+                job.epoch = epoch
+            self.store.put("obeyed", (epoch, leader))
+            self.emit(Obeyed(epoch=epoch, leader=leader), durable=True)
+        await self.store.sync("obeyed")
+
+    async def on_assign(self, assign: Assign) -> None:
+        """Accept tasks, unless the epoch is over."""
+        assert self.is_working or not self.jobs, "tasks wait only while another one runs"
+        if self.is_over(assign.epoch):
+            return
+        await self.obey(assign.epoch, assign.src)
+        if self.is_over(assign.epoch):  # A newer leader came during the sync.
+            return
+        for order in assign.orders:
+            if order.fence > self.latest_fence(order.task):
+                self.jobs[order.task] = Job(order.fence, assign.epoch)
+        if not self.is_working:
+            self.is_working = True
+            self.spawn(self.work)
+
+    def latest_fence(self, task: int) -> Fence:
+        """Return the latest assignment of a task that this worker knows."""
+        job = self.jobs.get(task)
+        held = self.results.get(task)
+        return max(job.fence if job else NO_FENCE, held.fence if held else NO_FENCE)
+
+    async def work(self) -> None:
+        """Do one task after the other, and save each result. A later assignment of the same task replaces it."""
+        while self.jobs:
+            task, job = next(iter(self.jobs.items()))
+            self.emit(Started(epoch=job.epoch, task=task))
+            await self.sleep(self.options.work)
+            if self.jobs[task] is not job:
+                continue  # It was assigned again while it ran: start over with the new fence.
+
+            del self.jobs[task]
+            held = HeldTask(task, job.fence, run=f"{self.node_id}/{job.fence.epoch}.{job.fence.number}")
+            self.results[task] = held
+            self.store.put(f"held/{task}", held)
+            await self.store.sync("result")
+            await self.send(self.leader, Done(held=held))
+        self.is_working = False
+
+    async def resend_results(self) -> None:
+        """Repeat every result until the leader releases it."""
+        while True:
+            await self.sleep(self.options.retry)
+            for held in list(self.results.values()):
+                await self.send(self.leader, Done(held=held))
+
+    async def on_release(self, release: Release) -> None:
+        """Delete a result."""
+        if self.results.pop(release.task, None):
+            self.store.delete(f"held/{release.task}")
+
+    async def on_recall(self, recall: Recall) -> None:
+        """Tell a new leader which results and tasks are here."""
+        if self.is_over(recall.epoch):
+            return
+        await self.obey(recall.epoch, recall.src)
+        unfinished = [HeldTask(task, job.fence) for task, job in self.jobs.items()]
+        await self.reply(recall, Recalled(epoch=recall.epoch, held=[*self.results.values(), *unfinished]))
+
+
+@dataclass
+class Job:
+    """A task that waits here or is running. `epoch`: that of the leader that has it in its table."""
+
+    fence: Fence
+    epoch: int

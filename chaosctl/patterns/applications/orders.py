@@ -1,0 +1,664 @@
+"""A shop built for availability (BASE): its parts work without each other, and agree later.
+
+There are three parts. A *storefront* accepts the orders of customers, each for one unit of an item. A *stock* is a
+warehouse that sells units, and its *levels* say how many of each item are left. A *till* takes payments. The experiment
+places them (`[system.roles]`): all in one process, each on a node of its own, or several of each.
+
+A storefront accepts an order even if it can reach no other part. It then repeats each message until it is answered:
+
+    pending ── a stock sells a unit ── a till charges the order ──> filled
+       └────── no stock has a unit ───────────────────────────────> refused
+
+So an order that a customer was told of is never lost. It is sold and charged once, or not at all, and no unit is sold
+twice. The price: customers see data that may be as old as the option `expiry`, and an order stays pending while a part
+that it needs is down.
+
+BASE stands for basically available, soft state, eventually consistent. *Soft state* is data that a storefront keeps
+only in memory and fetches again and again: here, the levels. An *audit* is a client that reads the records of every
+part, so that the checks can compare them.
+
+D. Pritchett, "BASE: An ACID Alternative" (2008). Messages may be lost, late, doubled or out of order, and a node comes
+back from a crash with what it synced. Clocks may run a tenth too fast or too slow.
+"""
+
+from collections import Counter, defaultdict
+from itertools import islice
+from typing import Annotated, Literal, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import ErrorCode, Message, RpcError
+from chaosctl.node.pattern import Interval, Options, Pattern, Timeout
+from chaosctl.node.role import Role
+
+# Messages: what customers ask, what the parts tell each other, and what audits ask.
+
+
+Status = Literal["pending", "filled", "refused"]
+TrackedStatus = Literal["pending", "filled", "refused", "unknown"]
+
+
+class Order(msgspec.Struct):
+    """An order at its storefront, and in the copies of the other storefronts."""
+
+    item: int
+    owner: str
+    """The storefront that accepted it. Only this one changes it."""
+    step: int = 0
+    """The version, which grows with every change."""
+    status: Status = "pending"
+    sold: bool = False
+    """A stock has sold a unit for it. Only the charge is left to do."""
+    asked: str = ""
+    """The node whose answer the order waits for, or "" if there is none: a stock until `sold` is true, then a till.
+
+    It is on disk before the request leaves. That node may have acted even if its answer was lost. So the storefront
+    asks the same node again, also after a crash: another one would sell or charge a second time.
+    """
+    tried: list[str] = []
+    """Stocks that had no unit left."""
+
+
+class Sale(NamedTuple):
+    """A unit of an item, sold to the order with this number."""
+
+    number: int
+    item: int
+
+
+class Browse(Message):
+    """A customer asks how many of an item there are."""
+
+    item: int
+
+
+class BrowseOk(Message):
+    """What each stock had left, as far as this storefront knows."""
+
+    left: dict[str, int]
+
+
+class Place(Message):
+    """A customer orders one unit of an item. The customer chooses the number."""
+
+    number: int
+    item: int
+
+
+class PlaceOk(Message):
+    """The order is on disk, and will be filled or refused."""
+
+    status: Status
+
+
+class Track(Message):
+    """A customer asks what became of an order."""
+
+    number: int
+
+
+class TrackOk(Message):
+    """What this storefront knows. It may not know yet an order that another one has accepted."""
+
+    status: TrackedStatus
+
+
+class Levels(Message):
+    """A storefront asks a stock what it has."""
+
+    is_periodic = True
+
+
+class LevelsOk(Message):
+    """What is left of each item, as it is on disk."""
+
+    left: list[int]
+
+    is_periodic = True
+
+
+class Reserve(Message):
+    """A storefront asks a stock for one unit of an item, for this order."""
+
+    number: int
+    item: int
+
+    caption = "reserve, order {number}"
+
+
+class ReserveOk(Message):
+    """Whether the order got a unit. The answer is the same each time."""
+
+    sold: bool
+
+    caption = "reserve ok, sold {sold}"
+
+
+class Charge(Message):
+    """A storefront asks a till to charge an order."""
+
+    number: int
+
+    caption = "charge, order {number}"
+
+
+class ChargeOk(Message):
+    """The order is charged."""
+
+
+class Share(Message):
+    """A storefront sends another one its orders that have changed."""
+
+    orders: list[tuple[int, Order]]
+
+    caption = "share"
+
+
+class ShareOk(Message):
+    """The orders are on disk here."""
+
+
+class Books(Message):
+    """An audit asks a storefront for all orders."""
+
+
+class BooksOk(Message):
+    """Each order's number, item and status."""
+
+    orders: list[tuple[int, int, Status]]
+
+
+class Sales(Message):
+    """An audit asks a stock for its sales."""
+
+
+class SalesOk(Message):
+    """The order and the item of each sale."""
+
+    sold: list[Sale]
+
+
+class Charges(Message):
+    """An audit asks a till for its charges."""
+
+
+class ChargesOk(Message):
+    """The order of each charge."""
+
+    charged: list[int]
+
+
+# Events.
+
+
+class Stocked(Event):
+    """A stock started with `left` units of an item."""
+
+    item: int
+    left: int
+
+
+class Sold(Event):
+    """A stock sold a unit for this order, and has `left` more."""
+
+    order: int
+    item: int
+    left: int
+
+    caption = "sells one, {left} left"
+
+
+class FoundEmpty(Event):
+    """A stock had no unit left for this order."""
+
+    order: int
+    item: int
+
+
+class Charged(Event):
+    """A till charged this order."""
+
+    order: int
+
+
+class AskedAgain(Event):
+    """A storefront got no answer from the stock that may have sold a unit for this order."""
+
+    order: int
+
+
+class Settled(Event):
+    """An order is filled or refused."""
+
+    order: int
+    status: Status
+
+    caption = "order {order} is {status}"
+
+
+class Stored(Event):
+    """A storefront has this version of an order."""
+
+    key: int
+    version: int
+
+
+# Stocks and tills.
+
+
+class Stock(Role["OrdersOptions"]):
+    """Sells its share of the units, at most one to each order.
+
+    Each stock owns a share of each item, and sells it without asking the others (P. O'Neil, "The Escrow Transactional
+    Method", 1986). So together they never sell more than there is, whatever is isolated. The price: the units of a
+    stock that is down cannot be sold until it is back.
+    """
+
+    async def start(self) -> None:
+        """Restart with the sales that were synced. What is left follows from them."""
+        self.answers: dict[int, ReserveOk] = {}
+        self.sales: list[Sale] = []
+        self.sold_by_item: Counter[int] = Counter()
+        for key, (item, sold) in self.store.scan("order/", tuple[int, bool]).items():
+            self.remember_answer(int(key.removeprefix("order/")), item, sold=sold)
+        for item in range(self.options.items):
+            self.emit(Stocked(item=item, left=self.units_left(item)))
+
+    def quota(self) -> int:
+        """Return how many units of each item this stock owns.
+
+        The first stocks get the remainder: 10 units in three stocks are 4, 3 and 3.
+        """
+        stocks = self.placement["stock"]
+        quota, remainder = divmod(self.options.units, len(stocks))
+        has_extra_unit = stocks.index(self.node_id) < remainder
+        return quota + 1 if has_extra_unit else quota
+
+    def units_left(self, item: int) -> int:
+        """Return how many of an item are not sold yet."""
+        return self.quota() - self.sold_by_item[item]
+
+    async def on_levels(self, levels: Levels) -> None:
+        """Return what is left once this is on disk. Else a crash could take back a sale that was counted here."""
+        left = [self.units_left(item) for item in range(self.options.items)]
+        await self.store.sync("levels")
+        await self.reply(levels, LevelsOk(left=left))
+
+    async def on_reserve(self, reserve: Reserve) -> None:
+        """Sell a unit if there is one. The answer is on disk first, and is the same if the order asks again."""
+        if reserve.number not in self.answers:
+            self.sell(reserve.number, reserve.item)
+        await self.store.sync("reserve")
+        await self.reply(reserve, self.answers[reserve.number])
+
+    def sell(self, number: int, item: int) -> None:
+        """Sell or refuse. This is on disk with the next sync."""
+        sold = self.units_left(item) > 0
+        self.remember_answer(number, item, sold=sold)
+        self.store.put(f"order/{number}", (item, sold))
+        if sold:
+            self.emit(Sold(order=number, item=item, left=self.units_left(item)), durable=True)
+        else:
+            self.emit(FoundEmpty(order=number, item=item))
+
+    def remember_answer(self, number: int, item: int, *, sold: bool) -> None:
+        """Keep the answer to this order."""
+        self.answers[number] = ReserveOk(sold=sold)
+        if sold:
+            self.sales.append(Sale(number, item))
+            self.sold_by_item[item] += 1
+
+    async def on_sales(self, sales: Sales) -> None:
+        """Return all sales."""
+        await self.reply(sales, SalesOk(sold=self.sales))
+
+
+class Till(Role["OrdersOptions"]):
+    """Charges each order once."""
+
+    async def start(self) -> None:
+        """Restart with the charges that were synced."""
+        keys = self.store.scan("charge/", bool)
+        # Not a set: if an order were charged twice, an audit must show it.
+        self.charged = Counter(int(key.removeprefix("charge/")) for key in keys)
+
+    async def on_charge(self, charge: Charge) -> None:
+        """Charge the order, unless this was done before. It is on disk before the answer."""
+        if charge.number not in self.charged:
+            self.record_charge(charge.number)
+        await self.store.sync("charge")
+        await self.reply(charge, ChargeOk())
+
+    def record_charge(self, number: int) -> None:
+        """Charge the order. This is on disk with the next sync."""
+        self.charged[number] += 1
+        self.store.put(f"charge/{number}", value=True)
+        self.emit(Charged(order=number), durable=True)
+
+    async def on_charges(self, charges: Charges) -> None:
+        """Return all charges."""
+        await self.reply(charges, ChargesOk(charged=list(self.charged.elements())))
+
+
+# The storefront.
+
+
+MAX_SHARED_ORDERS = 500
+"""Orders in one `Share`. Without a bound, the messages to a storefront that is down would grow for ever."""
+
+
+class Timestamp(NamedTuple):
+    """A moment at a storefront: its clock in seconds, which may be set back, and its refresh round, which may not."""
+
+    time: float
+    round: int
+
+
+class CachedLevels(NamedTuple):
+    """What a stock had left of each item, and when it was asked."""
+
+    asked_at: Timestamp
+    left: list[int]
+
+
+class Storefront(Role["OrdersOptions"]):
+    """Accepts orders, leads each to its end, and has a copy of the orders of other storefronts.
+
+    It accepts an order in a local transaction, and sends messages to the other parts until they answer. Each part does
+    its work once (Pritchett). What the stocks have left is soft state: it is not on disk, and is asked for again and
+    again (A. Fox and others, "Cluster-Based Scalable Network Services", 1997, section 2.2).
+
+    An order that a stock may have sold is never given to another stock. So if that stock is down, the order waits for
+    it.
+    """
+
+    async def start(self) -> None:
+        """Restart with the orders that were synced, and continue those of this storefront that are pending."""
+        saved = self.store.scan("order/", Order)
+        self.orders: dict[int, Order] = {int(key.removeprefix("order/")): order for key, order in saved.items()}
+        self.levels: dict[str, CachedLevels] = {}  # By stock.
+        self.round = 0  # How often the stocks were asked for their levels.
+        # The orders that each other storefront has not confirmed yet, by number.
+        self.unshared: defaultdict[str, dict[int, Order]] = defaultdict(dict)
+
+        for number, order in self.orders.items():
+            self.record_version(number)
+            if order.owner == self.node_id:
+                self.share_later(number)
+                if order.status == "pending":
+                    self.spawn(self.fulfil, number)
+        self.spawn(self.poll_levels)
+        self.spawn(self.share_periodically)
+
+    # Customers.
+
+    async def on_browse(self, browse: Browse) -> None:
+        """Answer from soft state. Refuse if all of it is too old."""
+        fresh = self.fresh_levels()
+        if not fresh:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "nobody has said lately what there is")
+        await self.reply(browse, BrowseOk(left={stock: left[browse.item] for stock, left in fresh.items()}))
+
+    async def on_place(self, place: Place) -> None:
+        """Accept the order. It is on disk before the customer hears of it, and needs no other part."""
+        if place.number not in self.orders:
+            self.save(place.number, Order(place.item, self.node_id))
+            self.spawn(self.fulfil, place.number)
+        await self.store.sync("place")
+        await self.reply(place, PlaceOk(status=self.orders[place.number].status))
+
+    async def on_track(self, track: Track) -> None:
+        """Return what is known here. Another storefront may know more."""
+        order = self.orders.get(track.number)
+        await self.reply(track, TrackOk(status=order.status if order else "unknown"))
+
+    async def on_books(self, books: Books) -> None:
+        """Return all orders."""
+        orders = [(number, order.item, order.status) for number, order in sorted(self.orders.items())]
+        await self.reply(books, BooksOk(orders=orders))
+
+    # From a pending order to a filled or refused one. Each step is on disk before the next one begins.
+
+    async def fulfil(self, number: int) -> None:
+        """Have one stock sell a unit, then one till charge the order. Refuse it if no stock has a unit left.
+
+        After a crash, this runs again from the top. The saved fields `asked` and `sold` make it skip the steps that are
+        done.
+        """
+        order = self.orders[number]
+        assert order.owner == self.node_id, "one storefront leads an order: the one that accepted it"
+        while not order.sold:
+            if not order.asked:
+                stock = self.choose_stock(order)
+                if stock is None:
+                    await self.settle(number, "refused")
+                    return
+                order = await self.advance(number, replace(order, asked=stock))
+            if await self.reserve(number, order):
+                order = await self.advance(number, replace(order, asked="", sold=True))
+            else:
+                order = await self.advance(number, replace(order, asked="", tried=[*order.tried, order.asked]))
+
+        if not order.asked:
+            till = self.random.choice(self.placement["till"])
+            order = await self.advance(number, replace(order, asked=till))
+        await self.charge(number, order)
+        await self.settle(number, "filled")
+
+    def choose_stock(self, order: Order) -> str | None:
+        """Return a stock that may have a unit, if there is one. Prefer stocks that have reported a unit lately.
+
+        The levels may be out of date, so they never rule a stock out. An order is refused only after every stock has
+        itself answered that it has no unit.
+        """
+        untried = [stock for stock in self.placement["stock"] if stock not in order.tried]
+        if not untried:
+            return None
+        levels = self.fresh_levels()
+        in_stock = [stock for stock in untried if stock in levels and levels[stock][order.item]]
+        return self.random.choice(in_stock or untried)
+
+    async def reserve(self, number: int, order: Order) -> bool:
+        """Ask the order's stock until it answers, and return whether it sold a unit."""
+        while True:
+            try:
+                request = Reserve(number=number, item=order.item)
+                answer = await self.rpc(order.asked, request, self.options.request_timeout, ReserveOk)
+            except RpcError:
+                self.emit(AskedAgain(order=number))
+                await self.sleep(self.options.request_timeout)
+            else:
+                return answer.sold
+
+    async def charge(self, number: int, order: Order) -> None:
+        """Ask the order's till until it answers."""
+        while True:
+            try:
+                await self.rpc(order.asked, Charge(number=number), self.options.request_timeout, ChargeOk)
+            except RpcError:
+                await self.sleep(self.options.request_timeout)
+            else:
+                return
+
+    async def advance(self, number: int, changed: Order) -> Order:
+        """Save a changed order as its next version, and return that. It is on disk before the next part is asked."""
+        order = replace(changed, step=changed.step + 1)
+        self.save(number, order)
+        await self.store.sync("note")
+        return order
+
+    async def settle(self, number: int, status: Status) -> None:
+        """End the order as filled or refused."""
+        order = self.orders[number]
+        self.save(number, replace(order, step=order.step + 1, status=status, asked=""))
+        self.emit(Settled(order=number, status=status), durable=True)
+        await self.store.sync("settle")
+
+    def save(self, number: int, order: Order) -> None:
+        """Save an order, on disk with the next sync, and send it to the other storefronts later."""
+        self.orders[number] = order
+        self.store.put(f"order/{number}", order)
+        self.record_version(number)
+        if order.owner == self.node_id:
+            self.share_later(number)
+
+    def record_version(self, number: int) -> None:
+        """Report the version here, so that chaosctl can tell when all copies are equal."""
+        self.emit(Stored(key=number, version=self.orders[number].step))
+
+    # Soft state.
+
+    async def poll_levels(self) -> None:
+        """Ask all stocks again and again what they have left."""
+        while True:
+            self.round += 1
+            for stock in self.placement["stock"]:
+                self.spawn(self.ask_levels, stock)
+            await self.sleep(self.options.refresh)
+
+    async def ask_levels(self, stock: str) -> None:
+        """Remember what a stock has left, with the time of the question. A late answer may be that old."""
+        asked_at = Timestamp(self.now(), self.round)
+        try:
+            answer = await self.rpc(stock, Levels(), self.options.expiry, LevelsOk)
+        except RpcError:
+            return
+        if stock not in self.levels or asked_at > self.levels[stock].asked_at:
+            self.levels[stock] = CachedLevels(asked_at, answer.left)
+
+    def fresh_levels(self) -> dict[str, list[int]]:
+        """Return what the stocks had left, without answers that are too old."""
+        return {stock: cached.left for stock, cached in self.levels.items() if self.is_fresh(cached.asked_at)}
+
+    def is_fresh(self, asked_at: Timestamp) -> bool:
+        """Return whether an answer is younger than `expiry`, both by the clock and by the rounds since.
+
+        The clock alone is not enough: if it is set back, an old answer looks young again. The count of refresh rounds
+        never goes back. With `expiry = 0.3` and `refresh = 0.05`, an answer expires after about six rounds, whatever
+        the clock says.
+        """
+        age = self.now() - asked_at.time
+        max_rounds = self.options.expiry / self.options.refresh
+        return 0 <= age <= self.options.expiry and self.round - asked_at.round <= max_rounds
+
+    # Copies at the other storefronts.
+
+    def share_later(self, number: int) -> None:
+        """Remember to send this order to the other storefronts."""
+        for peer in self.placement["storefront"]:
+            if peer != self.node_id:
+                self.unshared[peer][number] = self.orders[number]
+
+    async def share_periodically(self) -> None:
+        """Send changed orders to the other storefronts."""
+        while True:
+            await self.sleep(self.options.refresh)
+            for peer, orders in self.unshared.items():
+                if orders:
+                    self.spawn(self.share_with, peer)
+
+    async def share_with(self, peer: str) -> None:
+        """Send changed orders to one storefront. They stay in `unshared` until it confirms them."""
+        unshared = self.unshared[peer]
+        changed = [(number, unshared[number]) for number in sorted(islice(unshared, MAX_SHARED_ORDERS))]
+        # Sync first. Otherwise a crash here could undo a change that the other storefront already has.
+        await self.store.sync("share")
+        try:
+            await self.rpc(peer, Share(orders=changed), self.options.request_timeout, ShareOk)
+        except RpcError:
+            return
+        for number, order in changed:
+            if self.orders[number].step == order.step:  # Else it has changed again meanwhile.
+                unshared.pop(number, None)
+
+    async def on_share(self, share: Share) -> None:
+        """Save orders that are newer than the copies here."""
+        for number, order in share.orders:
+            if number not in self.orders or order.step > self.orders[number].step:
+                self.save(number, order)
+        await self.store.sync("share")
+        await self.reply(share, ShareOk())
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class OrdersOptions(Options, frozen=True):
+    """The items of the shop, and how old its data may be."""
+
+    items: Annotated[int, msgspec.Meta(ge=1)] = 5
+    """Number of items."""
+    units: int = 60
+    """Units of each item, in all stocks together."""
+    refresh: Interval = 0.05
+    """How often a storefront gets new data from the stocks and the other storefronts."""
+    expiry: Timeout = 0.3
+    """Maximum age of these data."""
+    request_timeout: Timeout = 0.1
+    """Time until an unanswered request is sent again."""
+
+
+# Broken variants: each overrides one step of one role.
+
+
+class AcknowledgesFirst(Storefront):
+    """Confirms an order before it is on disk. A crash in between loses the order."""
+
+    violates = "orders-kept"
+
+    async def on_place(self, place: Place) -> None:
+        """Answer before the order is saved."""
+        await self.reply(place, PlaceOk(status="pending"))
+        await super().on_place(place)
+
+
+class NeverExpires(Storefront):
+    """Answers `browse` from old data, without an age limit."""
+
+    violates = "soft-state-bounded"
+
+    def is_fresh(self, asked_at: Timestamp) -> bool:  # noqa: ARG002 (the bug)
+        return True
+
+
+class SellsAgain(Stock):
+    """Treats a repeated order as a new one."""
+
+    violates = "sold-once"
+
+    async def on_reserve(self, reserve: Reserve) -> None:
+        """Sell without looking for an earlier answer."""
+        self.sell(reserve.number, reserve.item)
+        await self.store.sync("reserve")
+        await self.reply(reserve, self.answers[reserve.number])
+
+
+class WholeStock(Stock):
+    """Each stock sells all units, as if the other stocks sold none."""
+
+    violates = "never-oversold"
+
+    def quota(self) -> int:
+        """Return all units."""
+        return self.options.units
+
+
+ORDERS = Pattern(
+    name="orders",
+    summary="A shop in parts that work without each other and agree later (BASE)",
+    roles={"storefront": Storefront, "stock": Stock, "till": Till},
+    workloads=("shop",),
+    checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
+    sometimes=("asked_again", "found_empty"),
+    options=OrdersOptions,
+    settle=1.0,
+    broken={
+        "acknowledges-first": AcknowledgesFirst,
+        "never-expires": NeverExpires,
+        "sells-again": SellsAgain,
+        "whole-stock": WholeStock,
+    },
+    serving_role="storefront",
+)

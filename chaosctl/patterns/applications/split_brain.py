@@ -1,0 +1,507 @@
+"""Split brain: a bank account on all nodes, and the rule that decides who may work during a partition.
+
+Every node has a copy of the account. The leader writes deposits and withdrawals, and answers a client when enough
+copies have the entry. What is enough decides what a partition does. With `rule = "majority"`, only one side can have
+enough copies, and the other side refuses: the account is linearizable. With `rule = "none"`, each side elects a leader
+and pays out from the same account. Each copy is in order by itself, also during the partition. But after it, the copies
+of one side replace those of the other, and entries that clients were told of are lost.
+
+The bully member on the same node (bully.py) says who leads. A new leader asks the other copies for their entries and
+continues with the newest ones. From then on, the copies accept nothing from older leaders.
+
+A *term* is the number of one leadership, and a newer leader has a higher one. A leader *takes over* when the first
+client's request of its term arrives: it sends `Ask`, collects each copy's `Have`, and keeps the newest entries. It then
+sends entries in `Append`, and counts each `Appended`.
+
+S. Davidson, H. Garcia-Molina, D. Skeen, "Consistency in Partitioned Networks" (1985), sections 2 and 4, for the choice;
+B. Oki, B. Liskov, "Viewstamped Replication" (1988), for the change of leaders. Messages may be lost, late, doubled or
+out of order, and a node comes back from a crash with what it synced.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple, TypeVar
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
+from chaosctl.node.pattern import Pattern, Pause, Variants, majority
+from chaosctl.node.requests import on_behalf_of
+from chaosctl.node.role import Role
+from chaosctl.patterns.elections.bully import BullyOptions, Member
+from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
+
+# Messages: what clients ask, then what copies tell each other.
+
+
+class Entry(NamedTuple):
+    """An account entry: the number that its client gave it, and the amount, which is negative for a withdrawal."""
+
+    number: int
+    amount: int
+
+
+class Book(Request):
+    """A client's deposit or withdrawal. `forwarded`: another node has passed it on, so it is not passed on again."""
+
+    number: int
+    amount: int
+    forwarded: bool = False
+
+    caption = "book {amount}"
+
+
+class BookOk(Message):
+    """The entry is saved. `place`: its place in the statement. `balance`: the balance after it."""
+
+    place: int
+    balance: int
+
+    caption = "book ok"
+
+
+class Balance(Message):
+    """A client asks for the balance."""
+
+    forwarded: bool = False
+
+    caption = "balance"
+
+
+class BalanceOk(Message):
+    """The balance after this number of entries."""
+
+    place: int
+    balance: int
+
+    caption = "balance ok"
+
+
+class Statement(Message):
+    """A client asks for all entries."""
+
+    forwarded: bool = False
+
+    caption = "statement"
+
+
+class StatementOk(Message):
+    """All entries in their order."""
+
+    entries: list[Entry]
+
+    caption = "statement ok"
+
+
+class Ask(Message):
+    """The new leader of this term asks a copy for its entries, and for a promise: accept nothing from older terms."""
+
+    term: int
+
+    caption = "ask for entries, term {term}"
+
+
+class Have(Message):
+    """I promise, and these are my entries. `entries_term`: the term of the leader that sent them."""
+
+    term: int
+    entries_term: int
+    entries: list[Entry]
+
+    caption = "have entries"
+
+
+class Append(Message):
+    """The leader of this term sends a copy the entries that follow the first `after` ones."""
+
+    term: int
+    after: int
+    entries: list[Entry]
+
+    caption = "append, term {term}"
+
+
+class Appended(Message):
+    """I have `have` of the leader's entries on disk. With a newer `term`: the leader must step down."""
+
+    term: int
+    have: int
+
+    caption = "appended"
+
+
+# Events. `ballot` is the term: the checks of Paxos read these events too.
+
+
+class Promised(Event):
+    """A copy promised to accept nothing from leaders of older terms."""
+
+    ballot: int
+
+
+class EntriesAccepted(Event, tag="accepted"):
+    """A copy has saved entries of this term's leader. `value`: how many entries it has now."""
+
+    ballot: int
+    value: int
+
+
+class TookOver(Event):
+    """A leader began its term with this number of entries."""
+
+    term: int
+    entries: int
+
+
+class Discarded(Event):
+    """A copy dropped these entries, which the new leader does not have. `term`: of the leader that sent them."""
+
+    term: int
+    numbers: list[int]
+
+    caption = "discards {numbers}"
+
+
+# The account: every node has a copy, and may lead.
+
+
+AnswerT = TypeVar("AnswerT", bound=Message)
+
+MAX_REPEATED_ENTRIES = 200
+"""A copy that lacks more entries than this gets them again only after it has answered."""
+
+
+class PendingReply(NamedTuple):
+    """An answer that is held back until enough copies have the entries up to `place`."""
+
+    place: int
+    request: Message
+    answer: Message
+
+
+class Account(Role["SplitBrainOptions"]):
+    """A copy of the account.
+
+    On disk: the highest term that it has promised (`promised`), the entries, and the term of the leader that sent them
+    (`entries_term`). Terms begin at 1, and so do the *places* of entries: the last place is the number of entries.
+    """
+
+    async def start(self) -> None:
+        """Restart with what was synced, and without leading."""
+        self.promised: int = self.store.get("promised", int, 0)
+        self.entries_term: int = self.store.get("entries-term", int, 0)
+        self.clear_entries()
+        self.extend_entries(list(self.store.scan("entry/", Entry).values()))
+        self.term = 0  # The term that this node leads, or 0.
+        self.taking_over = 0  # The term that this node is about to lead, or 0.
+        self.silent_nodes: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
+        self.reports: dict[str, Have] = {}  # During a takeover, by node.
+        self.copied_up_to: dict[str, int] = {}  # How many of this leader's entries each node has on disk.
+        self.pending_replies: list[PendingReply] = []
+        self.spawn(self.send_missing)
+
+    # Clients.
+
+    async def on_book(self, book: Book) -> None:
+        """Add the entry at the end, once. The answer waits until enough copies have it."""
+        leader = await self.find_leader(forwarded=book.forwarded)
+        if leader != self.node_id:
+            forwarded = on_behalf_of(Book(number=book.number, amount=book.amount, forwarded=True), book)
+            await self.reply(book, await self.forward(leader, forwarded, BookOk))
+            return
+        if book.number not in self.places:
+            if self.balance() + book.amount < 0:
+                raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.balance()}")
+            self.append_entries([Entry(book.number, book.amount)])
+        place = self.places[book.number]
+        await self.answer_when_copied(book, place, BookOk(place=place, balance=self.balance(place)))
+
+    async def on_balance(self, balance: Balance) -> None:
+        """Return the balance once enough copies have all entries that it includes."""
+        leader = await self.find_leader(forwarded=balance.forwarded)
+        if leader != self.node_id:
+            await self.reply(balance, await self.forward(leader, Balance(forwarded=True), BalanceOk))
+            return
+        answer = BalanceOk(place=len(self.entries), balance=self.balance())
+        await self.answer_when_copied(balance, len(self.entries), answer)
+
+    async def on_statement(self, statement: Statement) -> None:
+        """Return all entries once enough copies have them."""
+        leader = await self.find_leader(forwarded=statement.forwarded)
+        if leader != self.node_id:
+            await self.reply(statement, await self.forward(leader, Statement(forwarded=True), StatementOk))
+            return
+        await self.answer_when_copied(statement, len(self.entries), StatementOk(entries=list(self.entries)))
+
+    async def find_leader(self, *, forwarded: bool) -> str:
+        """Ask the member on this node who leads. If it is this node, take over the account first.
+
+        Raises RpcError if no node may work, or if a request that was `forwarded` has reached the wrong node.
+        """
+        confirmed = await self.rpc(self.node_id, WhoLeads(), self.options.request_timeout, WhoLeadsOk)
+        if confirmed.leader == self.node_id:
+            await self.take_over(confirmed.term)
+        elif forwarded:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "another one leads by now", leader=confirmed.leader)
+        return confirmed.leader
+
+    async def forward(self, leader: str, request: Message, answer: type[AnswerT]) -> AnswerT:
+        """Ask the leader. If it refuses or does not answer, so does this node."""
+        return await self.rpc(leader, request, self.options.request_timeout, answer)
+
+    def balance(self, place: int | None = None) -> int:
+        """Return the balance after this number of entries, or after all."""
+        return self.balances[-1 if place is None else place]
+
+    async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
+        """Answer a client as soon as enough copies have the entries up to this place."""
+        self.pending_replies.append(PendingReply(place, request, answer))
+        await self.send_entries()
+        await self.sync_own_copy()
+
+    # A new leader.
+
+    def is_quorum(self, members: set[str]) -> bool:
+        """Return whether these may work: a majority of all nodes, or half of them with the tie-breaker.
+
+        The tie-breaker is one node that the options name. If the nodes split into two equal halves, only one half has
+        it. With `rule = "none"`, any one node is enough.
+        """
+        if self.options.rule == "none":
+            return bool(members)  # There may be none yet if the disks are slower than `gather`.
+        is_half = 2 * len(members) == len(self.nodes)
+        return len(members) >= majority(len(self.nodes)) or (is_half and self.options.tie_breaker in members)
+
+    async def take_over(self, term: int) -> None:
+        """Lead this term, with the newest entries that a copy reports. The first request of a term begins it.
+
+        This waits for the whole time `gather`, not only for the first quorum. With `rule = "none"`, one report is a
+        quorum already, and the leader would miss newer copies that it can reach.
+
+        Raises RpcError if another request is taking over, a newer term has begun, or too few copies answer.
+        """
+        if self.term == term:
+            return
+        if self.taking_over == term or term < self.promised:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "somebody takes over")
+
+        self.taking_over = term
+        self.reports = {}
+        for node in self.nodes:
+            await self.send(node, Ask(term=term))
+        await self.sleep(self.options.gather)
+
+        is_superseded = self.taking_over != term  # A newer term began meanwhile, and `reports` belongs to that one.
+        if not is_superseded:
+            self.taking_over = 0
+        if is_superseded or self.promised != term or not self.is_quorum(set(self.reports)):
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer")
+
+        newest = max(self.reports.values(), key=self.recency)
+        self.replace_entries(term, newest.entries)
+        self.term = term
+        self.copied_up_to = {}
+        self.emit(TookOver(term=term, entries=len(self.entries)))
+
+    def recency(self, report: Have) -> tuple[int, int]:
+        """Return what orders copies: the term of the leader that sent them, then the number of entries.
+
+        The term comes first, because a longer copy from an older leader may end in entries that were never confirmed,
+        and lack newer ones that were.
+        """
+        return report.entries_term, len(report.entries)
+
+    async def on_ask(self, ask: Ask) -> None:
+        """Promise to accept nothing from older leaders. This is on disk before the new leader counts on it."""
+        if ask.term < self.promised:
+            return
+        self.promise(ask.term)
+        report = Have(term=ask.term, entries_term=self.entries_term, entries=list(self.entries))
+        await self.store.sync("promise")
+        await self.reply(ask, report)
+
+    async def on_have(self, report: Have) -> None:
+        """Remember what a copy reports."""
+        if report.term == self.taking_over:
+            self.reports[report.src] = report
+
+    def promise(self, term: int) -> None:
+        """Enter a newer term, and stop leading.
+
+        Clients that wait here are told that the outcome is unknown. Their entries may be on other copies already, and a
+        later leader may keep them or drop them.
+        """
+        if term > self.promised:
+            self.promised = term
+            self.term = 0
+            self.store.put("promised", term)
+            self.emit(Promised(ballot=term), durable=True)
+            self.spawn(self.reply_unknown_outcome, [pending.request for pending in self.pending_replies])
+            self.pending_replies = []
+
+    async def reply_unknown_outcome(self, requests: Sequence[Message]) -> None:
+        """Tell clients that the outcome of their requests is unknown."""
+        for request in requests:
+            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="deposed before enough copies had it"))
+
+    # Copies.
+
+    async def send_missing(self) -> None:
+        """As the leader, repeat the entries that a copy has not confirmed."""
+        while True:
+            await self.sleep(self.options.heartbeat)
+            if self.term:
+                await self.send_entries()
+
+    async def send_entries(self) -> None:
+        """Send each copy what it lacks. A copy that has confirmed nothing in this term gets all entries."""
+        # Read everything before the first send: another node may lead when a send has waited.
+        appends = {node: self.append_for(node) for node in self.nodes if self.is_behind(node)}
+        self.silent_nodes.update(appends)
+        for node, append in appends.items():
+            await self.send(node, append)
+
+    def is_behind(self, node: str) -> bool:
+        """Return whether this is another node that has not confirmed all entries in this term."""
+        return node != self.node_id and (node not in self.copied_up_to or self.copied_up_to[node] < len(self.entries))
+
+    def append_for(self, node: str) -> Append:
+        """Return the message with the entries that a copy lacks.
+
+        A copy that is down would otherwise get an ever longer message with each heartbeat. So if it has not answered
+        and is far behind, it gets an `Append` without entries. Its answer says how many it has, and it then gets the
+        rest.
+        """
+        after = self.copied_up_to.get(node, 0)
+        if node in self.silent_nodes and len(self.entries) - after > MAX_REPEATED_ENTRIES:
+            after = len(self.entries)
+        return Append(term=self.term, after=after, entries=self.entries[after:])
+
+    async def on_append(self, append: Append) -> None:
+        """Save the leader's entries before the answer. An old leader learns the newer term from the answer.
+
+        Entries of different leaders are never mixed. A new leader's entries replace this copy, which is possible only
+        if the message has them from the start. Further entries of the same leader are added if they leave no gap. Any
+        other message changes no entry, and the answer tells the leader where to continue.
+        """
+        if not self.accepts(append):
+            await self.reply(append, Appended(term=self.promised, have=0))
+            return
+        self.promise(append.term)
+        if append.term != self.entries_term and append.after == 0:
+            self.replace_entries(append.term, append.entries)
+        elif append.term == self.entries_term and append.after <= len(self.entries):
+            # Skip the entries that are here already. With 5 here and `after` = 3, those are the first 2 of the message.
+            overlap = len(self.entries) - append.after
+            self.append_entries(append.entries[overlap:])
+        count = len(self.entries) if append.term == self.entries_term else 0
+        await self.store.sync("append")
+        await self.reply(append, Appended(term=append.term, have=count))
+
+    def accepts(self, append: Append) -> bool:
+        """Return whether no newer term is promised."""
+        return append.term >= self.promised
+
+    async def on_appended(self, appended: Appended) -> None:
+        """Count a copy, and answer clients whose entries enough copies have."""
+        assert self.term in (0, self.promised), "a node leads only the newest term that it has promised"
+        self.silent_nodes.discard(appended.src)
+        if appended.term > self.promised:
+            self.promise(appended.term)
+        elif appended.term == self.term:
+            self.copied_up_to[appended.src] = max(appended.have, self.copied_up_to.get(appended.src, 0))
+            await self.send_ready_replies()
+
+    async def sync_own_copy(self) -> None:
+        """Count the leader's own copy once it is on disk."""
+        term = self.term
+        count = len(self.entries)  # Read before the sync: later entries may not be part of it.
+        await self.store.sync("book")
+        if term == self.term:
+            self.copied_up_to[self.node_id] = max(count, self.copied_up_to.get(self.node_id, 0))
+            await self.send_ready_replies()
+
+    async def send_ready_replies(self) -> None:
+        """Answer all clients whose entries enough copies have."""
+        ready = [pending for pending in self.pending_replies if self.is_copied(pending.place)]
+        self.pending_replies = [pending for pending in self.pending_replies if not self.is_copied(pending.place)]
+        for pending in ready:  # Removed before the first reply: the term may end while that waits.
+            await self.reply(pending.request, pending.answer)
+
+    def is_copied(self, place: int) -> bool:
+        """Return whether enough nodes, with this one, have the entries up to this place on disk."""
+        members = {node for node, count in self.copied_up_to.items() if count >= place}
+        return self.node_id in members and self.is_quorum(members)
+
+    def replace_entries(self, term: int, entries: Sequence[Entry]) -> None:
+        """Replace all entries with those of this term's leader, and record which ones are lost here."""
+        surviving_numbers = {entry.number for entry in entries}
+        lost_numbers = [entry.number for entry in self.entries if entry.number not in surviving_numbers]
+        if lost_numbers:
+            self.emit(Discarded(term=self.entries_term, numbers=lost_numbers), durable=True)
+
+        self.entries_term = term
+        self.store.put("entries-term", term)
+        for place in range(len(entries), len(self.entries)):
+            self.store.delete(f"entry/{place:012}")
+        self.clear_entries()
+        self.append_entries(entries)
+
+    def append_entries(self, entries: Sequence[Entry]) -> None:
+        """Add entries at the end. They are on disk with the next sync."""
+        for place, entry in enumerate(entries, len(self.entries)):
+            self.store.put(f"entry/{place:012}", entry)
+        self.extend_entries(entries)
+        if entries:
+            self.emit(EntriesAccepted(ballot=self.entries_term, value=len(self.entries)), durable=True)
+
+    def clear_entries(self) -> None:
+        """Begin an empty account in memory."""
+        self.entries: list[Entry] = []
+        self.places: dict[int, int] = {}  # The place of each entry, from 1, by its number.
+        self.balances = [self.options.opening]  # The balance after 0, 1, 2, ... entries.
+
+    def extend_entries(self, entries: Sequence[Entry]) -> None:
+        """Add entries at the end, in memory."""
+        for entry in entries:
+            self.entries.append(entry)
+            self.places.setdefault(entry.number, len(self.entries))
+            self.balances.append(self.balances[-1] + entry.amount)
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class SplitBrainOptions(BullyOptions, frozen=True):
+    """The options of `bully`, and those of the account."""
+
+    opening: int = 1000
+    """Opening balance."""
+    gather: Pause = 0.04
+    """How long a new leader waits for the account entries of the other nodes."""
+
+
+SPLIT_BRAIN = Pattern(
+    name="split-brain",
+    summary="One replicated bank account. During a partition, both sides work or only a majority",
+    roles={"member": Member, "account": Account},
+    roles_on_every_node=("member", "account"),
+    workloads=("account",),
+    checks=(
+        "acknowledged-kept",
+        "acknowledged-copied",
+        "statement-order",
+        "never-overdrawn",
+        "minority-silent",
+        "promise-kept",
+        "election-safety",
+        "leader-in-the-end",
+        "leader-agreed",
+    ),
+    options=SplitBrainOptions,
+    leader_event="became_leader",
+    stepped_down_event="stepped_down",
+    election_messages=("election", "answer", "coordinator"),
+    grace=1.0,
+    broken=Variants("chaosctl.patterns.applications.split_brain_broken:BROKEN"),
+    sometimes=("took_over",),  # Entries are discarded only if both sides serve.
+    quorum=majority,
+)

@@ -1,0 +1,40 @@
+"""Broken variants: common bugs with an account that is replicated; each overrides one step."""
+
+from chaosctl.node.messages import Message
+from chaosctl.node.role import Role
+from chaosctl.patterns.applications.split_brain import Account, Append, Have
+
+
+class AnswersFirst(Account):
+    """Confirms an account entry when only its own copy has it. After a partition, the entry is lost."""
+
+    violates = "acknowledged-kept"
+
+    async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:  # noqa: ARG002 (the bug)
+        """Answer after the own sync, then send the entries."""
+        await self.store.sync("book")
+        await self.reply(request, answer)
+        await self.send_entries()
+
+
+class LongestWins(Account):
+    """Keeps the longest copy instead of the newest. Unconfirmed entries of an old leader survive."""
+
+    violates = "acknowledged-kept"
+
+    def recency(self, report: Have) -> tuple[int, int]:
+        """Compare the number of entries first, then the term."""
+        return len(report.entries), report.entries_term
+
+
+class NoFence(Account):
+    """Accepts entries from any leader, also from an old one."""
+
+    violates = "acknowledged-kept"
+
+    def accepts(self, append: Append) -> bool:
+        """Ignore the promise."""
+        return bool(append.term)
+
+
+BROKEN: dict[str, type[Role]] = {"answers-first": AnswersFirst, "longest-wins": LongestWins, "no-fence": NoFence}

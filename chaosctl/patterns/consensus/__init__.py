@@ -1,0 +1,1 @@
+"""Paxos, Multi-Paxos and Raft, and the state machine on their log."""

@@ -1,0 +1,581 @@
+"""Multi-Paxos: Paxos chooses the command of every slot of a log, and one leader proposes them all.
+
+Every slot is decided by Paxos of its own (paxos.py). Phase 1 does not depend on the value, so a leader runs it once for
+all slots that are still open. From then on a command needs only phase 2: one round of messages. The promises tell a new
+leader what was accepted in each slot. It proposes that again, because it may be chosen, and fills the holes with
+no-ops. New commands come after all of this. Two nodes that both think they lead are safe: their ballots differ, and
+acceptors accept only the higher one.
+
+A *slot* is a position in the log, from 1. For example, the promises report commands for slots 7 and 9, and slots up to
+6 are known to be chosen. The new leader proposes those two commands again, a no-op for slot 8, and new commands from
+slot 10 on.
+
+Leslie Lamport, "Paxos Made Simple" (2001), section 3, called "the paper" here. The learner is the store in
+state_machine.py. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
+synced. The log grows while a majority of the acceptors and a leader can reach each other in time. Membership is fixed.
+
+With the option `lease`, a leader can answer reads without the log. Only such reads depend on clocks: they are
+linearizable while the speed of each clock is within `drift` of true time.
+"""
+
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.node.messages import Message
+from chaosctl.node.pattern import Duration, Interval, Pattern, Rate, Timeout, Variants, majority
+from chaosctl.node.role import Role
+from chaosctl.patterns.consensus.paxos import NO_BALLOT, Ballot, FlexibleQuorums, Promised, ProposalAccepted, Proposed
+from chaosctl.patterns.consensus.state_machine import (
+    NOOP,
+    Applied,
+    AskSlot,
+    Chosen,
+    Command,
+    LeaderIs,
+    LogStore,
+    ReadIndexStore,
+    SlotIs,
+    Snapshotted,
+    Submit,
+)
+from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
+from chaosctl.patterns.replication.key_value import Read
+
+# Messages: the two phases, then the leader's heartbeat and its lease.
+
+
+class Proposal(NamedTuple):
+    """A command, and the ballot under which it was proposed for a slot."""
+
+    ballot: Ballot
+    command: Command
+
+
+ProposalsBySlot = dict[int, Proposal]
+
+
+class PrepareLog(Message):
+    """Phase 1(a) for all slots from `first` on."""
+
+    ballot: Ballot
+    first: int
+
+    caption = "prepare log, ballot {ballot}"
+
+
+class PromiseLog(Message):
+    """Phase 1(b): I promise. `accepted`: what I accepted from `first` on, as slot, ballot and command.
+
+    Slots up to `snapshot_slot` are chosen, and I have deleted them.
+    """
+
+    ballot: Ballot
+    accepted: list[tuple[int, Ballot, Command]]
+    snapshot_slot: int = msgspec.field(name="cut", default=0)
+
+    caption = "promise log, ballot {ballot}"
+
+
+class AcceptSlot(Message):
+    """Phase 2(a) for one slot."""
+
+    ballot: Ballot
+    slot: int
+    command: Command
+
+    caption = "accept slot {slot}, ballot {ballot}"
+
+
+class AcceptedSlot(Message):
+    """Phase 2(b): I have accepted this slot's command."""
+
+    ballot: Ballot
+    slot: int
+
+    caption = "accepted slot {slot}"
+
+
+class RefusedLog(Message):
+    """I have promised a higher ballot."""
+
+    promised: Ballot
+
+    caption = "refused log, promised {promised}"
+
+
+class Leading(Message):
+    """The leader's heartbeat. `last`: the last slot that it proposed."""
+
+    ballot: Ballot
+    last: int
+
+    is_periodic = True
+
+
+class AskLease(Message):
+    """The leader asks an acceptor to promise no other node's ballot for a while. `number` counts these requests."""
+
+    ballot: Ballot
+    number: int
+
+    is_periodic = True
+
+
+class LeaseGranted(Message):
+    """I promise no other node's ballot until this lease ends."""
+
+    ballot: Ballot
+    number: int
+
+    is_periodic = True
+
+
+# The proposer, which may lead (paper, 2.2 and 3).
+
+
+State = Literal["follower", "preparing", "leader"]
+FOLLOWER: State = "follower"
+PREPARING: State = "preparing"
+LEADER: State = "leader"
+
+TIMER_MARGIN_S = 0.001
+"""The election timer sleeps this much longer, so that rounding cannot wake it just before its deadline."""
+
+
+class LogProposer(Role["MultiPaxosOptions"]):
+    """Proposes commands while it leads. On disk: the last round that it used.
+
+    Ballots decide who leads. If a node hears no leader for a random time, it begins phase 1 with a higher ballot.
+    """
+
+    async def start(self) -> None:
+        """Restart as a follower, with the last round that was synced."""
+        self.round = self.store.get("round", int, 0)
+        self.state = FOLLOWER
+        self.ballot = NO_BALLOT
+        self.leader = ""
+        self.highest_ballot = NO_BALLOT  # From heartbeats and refusals.
+        self.chosen_up_to = 0  # All slots up to this one are chosen.
+        self.last_slot = 0  # The last slot that was proposed.
+        # A read under the lease waits until its store has applied this slot. It is the highest slot that this leader
+        # has seen chosen, or that an earlier leader may have had chosen.
+        self.read_slot = 0
+        self.promises: dict[str, ProposalsBySlot] = {}  # By acceptor.
+        self.proposed: dict[int, Command] = {}  # By slot, until the command is chosen.
+        self.accepted_by: dict[int, set[str]] = {}  # The acceptors of each slot in `proposed`.
+        self.reset_election_timer()
+        self.spawn(self.run_election_timer)
+
+    def reset_election_timer(self) -> None:
+        """Choose a new random timeout."""
+        timeout = self.random.uniform(self.options.election_timeout_min, self.options.election_timeout_max)
+        self.deadline = self.now() + timeout
+
+    async def run_election_timer(self) -> None:
+        """Begin phase 1 when no leader was heard in time. A leader hears its own heartbeats."""
+        while True:
+            remaining = self.deadline - self.now()
+            # No timeout is longer than the maximum, so more time remains only if a fault has set the clock back.
+            clock_was_set_back = remaining > self.options.election_timeout_max
+            if remaining <= 0 or clock_was_set_back:
+                await self.prepare()
+            else:
+                await self.sleep(remaining + TIMER_MARGIN_S)
+
+    async def send_heartbeats(self, ballot: Ballot) -> None:
+        """Send heartbeats while this node leads under this ballot."""
+        while self.leads(ballot):
+            await self.send_heartbeat(ballot)
+            await self.sleep(self.options.heartbeat)
+
+    def leads(self, ballot: Ballot) -> bool:
+        """Return whether this node leads, and under this ballot."""
+        return self.state == LEADER and self.ballot == ballot
+
+    async def send_heartbeat(self, ballot: Ballot) -> None:
+        """Tell all nodes who leads, ask for the lease, and repeat proposals that are not chosen yet.
+
+        Sending takes time, and this node may begin a new ballot meanwhile. So the ballot is an argument: a proposal of
+        the old ballot must not go out under the new one.
+        """
+        leading = Leading(ballot=ballot, last=self.last_slot)
+        proposed = dict(self.proposed)
+        if self.options.lease:
+            await self.tell_acceptors(AskLease(ballot=ballot, number=self.lease.record_request(self.now())))
+        for node in self.placement["proposer"]:
+            await self.send(node, leading)
+        for node in self.placement["store"]:
+            if node not in self.placement["proposer"]:  # Else the proposer beside it tells it.
+                await self.send(node, LeaderIs(leader=self.node_id, last=leading.last))
+
+        for slot, command in proposed.items():
+            accept = AcceptSlot(ballot=ballot, slot=slot, command=command)
+            for acceptor in self.placement["acceptor"]:
+                is_unanswered = slot in self.accepted_by and acceptor not in self.accepted_by[slot]
+                if self.leads(ballot) and is_unanswered:
+                    await self.send(acceptor, accept)
+
+    # Phase 1, for all open slots at once.
+
+    async def prepare(self) -> None:
+        """Phase 1(a): begin a ballot above all that this node knows. Its round is on disk before it is used."""
+        self.reset_election_timer()
+        self.step_down("stands again")
+        self.round = max(self.round, self.highest_ballot[0]) + 1
+        self.state = PREPARING
+        self.promises = {}
+        self.ballot = (self.round, self.node_id)
+        self.store.put("round", self.round)
+        prepare = PrepareLog(ballot=self.ballot, first=self.chosen_up_to + 1)
+        await self.store.sync("round")
+        await self.tell_acceptors(prepare)
+
+    async def on_promise_log(self, promise: PromiseLog) -> None:
+        """Become leader once a majority has promised this ballot.
+
+        An acceptor no longer reports the slots in its snapshot. They are chosen, so the leader must not mistake them
+        for holes and fill them with no-ops. This holds whichever ballot the promise is for.
+        """
+        self.chosen_up_to = max(self.chosen_up_to, promise.snapshot_slot)
+        if self.state == PREPARING and promise.ballot == self.ballot:
+            self.promises[promise.src] = {slot: Proposal(ballot, command) for slot, ballot, command in promise.accepted}
+            if len(self.promises) >= self.phase_1_quorum():
+                await self.become_leader()
+
+    async def become_leader(self) -> None:
+        """Propose again what the promises report, and no-ops for the slots in between. Then take new commands."""
+        ballot = self.ballot
+        self.state = LEADER
+        self.leader = self.node_id
+        self.proposed = {}
+        self.accepted_by = {}
+        self.emit(BecameLeader(term=self.term_of(ballot), votes=sorted(self.promises)))
+        reported = self.highest_accepted()
+        self.last_slot = self.read_slot = max([self.chosen_up_to, *reported])
+        self.lease = self.new_lease()
+        for slot in range(self.chosen_up_to + 1, self.last_slot + 1):
+            await self.propose(ballot, slot, reported[slot].command if slot in reported else NOOP)
+        await self.tell_store()
+        self.spawn(self.send_heartbeats, ballot)
+
+    def highest_accepted(self) -> ProposalsBySlot:
+        """Return the proposal with the highest ballot that the promises report for each slot."""
+        highest: ProposalsBySlot = {}
+        for accepted in self.promises.values():
+            for slot, proposal in accepted.items():
+                if slot not in highest or proposal.ballot > highest[slot].ballot:
+                    highest[slot] = proposal
+        return highest
+
+    # Phase 2, slot by slot.
+
+    async def on_submit(self, submit: Submit) -> None:
+        """Propose a command for the next free slot, unless it is proposed already."""
+        if self.state == LEADER and submit.command not in self.proposed.values():
+            self.last_slot += 1
+            await self.propose(self.ballot, self.last_slot, submit.command)
+
+    async def propose(self, ballot: Ballot, slot: int, command: Command) -> None:
+        """Phase 2(a), if this node still leads under this ballot."""
+        if self.leads(ballot):
+            self.proposed[slot] = command
+            self.accepted_by[slot] = set()
+            self.emit(Proposed(slot=slot, ballot=ballot, value=command))
+            await self.tell_acceptors(AcceptSlot(ballot=ballot, slot=slot, command=command))
+
+    async def on_accepted_slot(self, accepted: AcceptedSlot) -> None:
+        """Tell every store once a majority has accepted the slot under this ballot: its command is chosen."""
+        if self.state != LEADER or accepted.ballot != self.ballot or accepted.slot not in self.accepted_by:
+            return
+        assert accepted.slot in self.proposed, "acceptors accept only what this node proposed"
+        self.accepted_by[accepted.slot].add(accepted.src)
+        if len(self.accepted_by[accepted.slot]) >= self.phase_2_quorum():
+            del self.accepted_by[accepted.slot]
+            self.read_slot = max(self.read_slot, accepted.slot)
+            chosen = Chosen(commands=[(accepted.slot, self.proposed.pop(accepted.slot))])
+            for node in self.placement["store"]:
+                await self.send(node, chosen)
+
+    # The lease, and readers.
+
+    def new_lease(self) -> "MasterLease":
+        """Return a lease that no acceptor has granted yet.
+
+        A rival needs a quorum of promises, so the lease is safe once too few acceptors are left to form one. With 5
+        acceptors and a quorum of 3, that takes 5 - 3 + 1 = 3 grants. The leader shortens the lease by `drift`, because
+        its own clock may run slow.
+        """
+        needed = len(self.placement["acceptor"]) - self.phase_1_quorum() + 1
+        return MasterLease(needed, self.options.lease * (1 - self.options.drift))
+
+    async def on_lease_granted(self, granted: LeaseGranted) -> None:
+        """Count an acceptor that granted the lease under this ballot."""
+        if self.state == LEADER and granted.ballot == self.ballot:
+            self.lease.record_grant(granted.src, granted.number)
+
+    async def on_ask_slot(self, ask: AskSlot) -> None:
+        """Tell a store which slot a read must wait for. Without a lease, do not answer: the store asks again."""
+        if self.holds_lease():
+            await self.reply(ask, SlotIs(client=ask.client, number=ask.number, slot=self.read_slot))
+
+    def holds_lease(self) -> bool:
+        """Return whether this node leads, and no other node can lead now."""
+        return self.state == LEADER and self.lease.is_valid(self.now())
+
+    # Following another leader.
+
+    async def on_refused_log(self, refused: RefusedLog) -> None:
+        """Step down because of a higher ballot, and begin phase 1 again after a timeout."""
+        self.highest_ballot = max(self.highest_ballot, refused.promised)
+        if refused.promised > self.ballot and self.state != FOLLOWER:
+            self.step_down("refused")
+            self.reset_election_timer()
+
+    async def on_leading(self, leading: Leading) -> None:
+        """Follow the leader, unless this node has seen a higher ballot.
+
+        Normally this node's own ballot counts among those it has seen. With leases, it counts only while this node
+        leads. A node that missed some heartbeats may have begun a higher ballot, which the acceptors refuse while the
+        leader has their lease. If that node then refused the leader, it would depose a working leader without being
+        able to replace it.
+        """
+        counts_own = self.state == LEADER or not self.options.lease
+        highest = max(self.highest_ballot, self.ballot) if counts_own else self.highest_ballot
+        if leading.ballot < highest:
+            await self.reply(leading, RefusedLog(promised=highest))
+            return
+        self.highest_ballot = leading.ballot
+        if leading.ballot != self.ballot:
+            self.step_down("another leads")
+        self.leader = leading.src
+        self.last_slot = max(self.last_slot, leading.last)
+        self.reset_election_timer()
+        await self.tell_store()
+
+    def step_down(self, why: str) -> None:
+        """Stop leading. The new leader is not known yet."""
+        if self.state == LEADER:
+            self.emit(SteppedDown(term=self.term_of(self.ballot), why=why))
+        self.state = FOLLOWER
+        self.leader = ""
+
+    async def on_applied(self, applied: Applied) -> None:
+        """Learn from the store beside this role which slots are applied. They need no phase 1."""
+        self.chosen_up_to = max(self.chosen_up_to, applied.slot)
+
+    async def tell_store(self) -> None:
+        """Tell the store beside this role who leads."""
+        if self.node_id in self.placement["store"]:
+            # The store asks other stores for the slots up to `last` that it lacks. A leader's own store need not ask
+            # for the slots after `chosen_up_to`: the leader sends it each of them when it is chosen.
+            last = self.chosen_up_to if self.leader == self.node_id else self.last_slot
+            await self.send(self.node_id, LeaderIs(leader=self.leader, last=last))
+
+    async def tell_acceptors(self, body: Message) -> None:
+        """Send a message to every acceptor."""
+        for acceptor in self.placement["acceptor"]:
+            await self.send(acceptor, body)
+
+    def phase_1_quorum(self) -> int:
+        """Return how many acceptors must promise before a node leads."""
+        return self.options.promises_needed(self.placement["acceptor"])
+
+    def phase_2_quorum(self) -> int:
+        """Return how many acceptors choose a command by accepting it under one ballot."""
+        return self.options.acceptances_needed(self.placement["acceptor"])
+
+    def term_of(self, ballot: Ballot) -> int:
+        """Return a ballot as one number, for events. Higher ballots have higher numbers.
+
+        The checks of elections compare terms, which are plain numbers. With three nodes, round 4 of the second node is
+        term 4 * 3 + 1 = 13.
+        """
+        round_, proposer = ballot
+        return round_ * len(self.nodes) + self.nodes.index(proposer)
+
+
+# The acceptor (paper, 2.2).
+
+
+ACCEPTED_PREFIX = "accepted/"
+
+
+class LogAcceptor(Role["MultiPaxosOptions"]):
+    """Promises ballots, for all slots at once, and accepts commands. Both are on disk before it answers.
+
+    While an acceptor has granted a lease, it refuses the `PrepareLog` of every other node. The lease is not on disk, so
+    a restarted acceptor cannot know whether it granted one, or to whom. If it has ever promised a ballot, it therefore
+    refuses all nodes for the length of one lease.
+    """
+
+    async def start(self) -> None:
+        """Restart with what was synced."""
+        self.promised = self.store.get("promised", Ballot, NO_BALLOT)
+        self.snapshot_slot = self.store.get("cut", int, 0)
+        self.lease_holder: str | None = None
+        self.leased_until = self.now() + self.lease_duration() if self.promised > NO_BALLOT else 0.0
+        rows = self.store.scan(ACCEPTED_PREFIX, Proposal)
+        self.accepted: ProposalsBySlot = {
+            int(key.removeprefix(ACCEPTED_PREFIX)): proposal for key, proposal in rows.items()
+        }
+
+    async def on_prepare_log(self, prepare: PrepareLog) -> None:
+        """Phase 1(b): promise, and report what was accepted. Refuse while another node has the lease."""
+        is_leased = self.now() < self.leased_until and self.lease_holder != prepare.src
+        if prepare.ballot < self.promised or is_leased:
+            await self.reply(prepare, RefusedLog(promised=self.promised))
+            return
+        self.promise(prepare.ballot)
+        accepted = [(slot, *proposal) for slot, proposal in self.accepted.items() if slot >= prepare.first]
+        snapshot_slot = self.snapshot_slot
+        await self.store.sync("promise")
+        await self.reply(prepare, PromiseLog(ballot=prepare.ballot, accepted=accepted, snapshot_slot=snapshot_slot))
+
+    async def on_accept_slot(self, accept: AcceptSlot) -> None:
+        """Phase 2(b): accept a command unless a higher ballot is promised."""
+        if accept.ballot < self.promised:
+            await self.reply(accept, RefusedLog(promised=self.promised))
+            return
+        self.promise(accept.ballot)
+        self.accepted[accept.slot] = Proposal(accept.ballot, accept.command)
+        self.store.put(f"{ACCEPTED_PREFIX}{accept.slot}", Proposal(accept.ballot, accept.command))
+        accepted = ProposalAccepted(slot=accept.slot, ballot=accept.ballot, value=accept.command)
+        self.emit(accepted, durable=True)
+        await self.store.sync("accept")
+        await self.reply(accept, AcceptedSlot(ballot=accept.ballot, slot=accept.slot))
+
+    async def on_ask_lease(self, ask: AskLease) -> None:
+        """Grant a lease to the leader whose ballot is promised. It begins now, by this node's clock."""
+        if ask.ballot == self.promised:
+            self.lease_holder = ask.src
+            self.leased_until = self.now() + self.lease_duration()
+            await self.store.sync("lease")  # Without a promise on disk, it would forget the lease in a crash.
+            await self.reply(ask, LeaseGranted(ballot=ask.ballot, number=ask.number))
+
+    def lease_duration(self) -> float:
+        """Return for how long this acceptor keeps a lease: long enough even if its clock runs fast."""
+        return self.options.lease * (1 + self.options.drift)
+
+    async def on_snapshotted(self, message: Snapshotted) -> None:
+        """Delete slots that are in a snapshot on this node. Promises tell a new leader that they are chosen."""
+        for slot in [slot for slot in self.accepted if slot <= message.slot]:
+            del self.accepted[slot]
+            self.store.delete(f"{ACCEPTED_PREFIX}{slot}")
+        self.snapshot_slot = max(self.snapshot_slot, message.slot)
+        self.store.put("cut", self.snapshot_slot)
+
+    def promise(self, ballot: Ballot) -> None:
+        """Accept nothing below this ballot any more. The caller syncs this before it answers."""
+        if ballot > self.promised:
+            self.promised = ballot
+            self.store.put("promised", ballot)
+            self.emit(Promised(ballot=ballot, slot=msgspec.UNSET), durable=True)  # For all slots.
+
+
+# Reads by the leader's lease.
+
+
+class MasterLease:
+    """A leader's lease: until it ends, no other node can lead, so the leader knows the end of the log without a round.
+
+    `needed` acceptors must grant it, so many that every quorum of phase 1 includes one of them. `duration` is in
+    seconds.
+
+    The lease must end at the leader before it ends at any acceptor. So the leader counts from the moment it asks, and
+    an acceptor from the later moment at which it grants. They also allow for clock drift: with `lease = 1` and `drift =
+    0.1`, the leader counts 0.9 s and an acceptor 1.1 s.
+
+    C. Gray, D. Cheriton, "Leases" (1989), section 3.1; T. Chandra, R. Griesemer, J. Redstone, "Paxos Made Live" (2007),
+    section 5.2.
+    """
+
+    def __init__(self, needed: int, duration: float) -> None:
+        self._needed = needed
+        self._duration = duration
+        self._requested_at: dict[int, float] = {}  # By the number of the request.
+        self._granted_at: dict[str, float] = {}  # By acceptor: when its latest grant began.
+        self.request_count = 0
+
+    def record_request(self, now: float) -> int:
+        """Note a request that is sent now, and return its number.
+
+        Requests older than one lease are forgotten, because a grant for one of them would have expired already.
+        """
+        self._requested_at = {number: at for number, at in self._requested_at.items() if now < at + self._duration}
+        self.request_count += 1
+        self._requested_at[self.request_count] = now
+        return self.request_count
+
+    def record_grant(self, acceptor: str, number: int) -> None:
+        """Count a grant. It begins when it was requested."""
+        if number in self._requested_at:
+            self._granted_at[acceptor] = max(self._granted_at.get(acceptor, 0.0), self._requested_at[number])
+
+    def is_valid(self, now: float) -> bool:
+        """Return whether the lease has not ended: no other node can lead.
+
+        At least `needed` grants must still be running. If 3 are needed, the lease ends when the third newest grant
+        does.
+        """
+        newest_first = sorted(self._granted_at.values(), reverse=True)
+        return len(newest_first) >= self._needed and now < newest_first[self._needed - 1] + self._duration
+
+
+class LeasedStore(ReadIndexStore):
+    """A store that reads with the help of the leader's lease (option `lease`), or else through the log.
+
+    With a lease, the leader names the slot at once. If it holds none, a read waits for one; it does not use the log
+    instead.
+    """
+
+    options: "MultiPaxosOptions"
+
+    async def on_read(self, read: Read) -> None:
+        """Ask the leader for a slot, or put the read into the log."""
+        if self.options.lease:
+            await super().on_read(read)
+        else:
+            await LogStore.on_read(self, read)
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class MultiPaxosOptions(FlexibleQuorums, frozen=True):
+    """Timers, quorums, snapshots and leases."""
+
+    heartbeat: Interval = 0.02
+    """Time between messages of the leader."""
+    election_timeout_min: Timeout = 0.1
+    """Shortest time without such a message until a node tries to lead."""
+    election_timeout_max: Timeout = 0.2
+    """Longest such time. Each node chooses a random time in between."""
+    retry: Timeout = 0.05
+    """Time until a command is submitted again."""
+    request_timeout: Timeout = 0.4
+    """Time until a node gives up a command."""
+    snapshot: int = 0
+    """Number of log entries after which a node saves its state and deletes them. 0 means never."""
+    lease: Duration = 0.0
+    """How long the leader answers reads alone after a majority has confirmed it. 0 means never."""
+    drift: Rate = 0.1
+    """With a lease: how much faster or slower clocks may run. 0.1 means one second in ten."""
+
+
+MULTI_PAXOS = Pattern(
+    name="multi-paxos",
+    summary="A key-value store on a log that Multi-Paxos replicates, with a stable leader",
+    roles={"acceptor": LogAcceptor, "proposer": LogProposer, "store": LeasedStore},
+    workloads=("key-value",),
+    checks=("linearizable", "agreement", "promise-kept", "one-value-a-ballot", "election-safety", "log-agreement"),
+    options=MultiPaxosOptions,
+    leader_event="became_leader",
+    stepped_down_event="stepped_down",
+    grace=1.5,
+    broken=Variants("chaosctl.patterns.consensus.multi_paxos_broken:BROKEN"),
+    sometimes=("became_leader", "stepped_down"),
+    quorum=majority,
+    quorum_role="acceptor",
+    serving_role="store",
+)

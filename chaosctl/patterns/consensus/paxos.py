@@ -1,0 +1,505 @@
+"""Single-decree Paxos: several nodes choose one value, and never two.
+
+A proposer asks the acceptors to accept a value, and a value is chosen once a majority has accepted it. Any two
+majorities share an acceptor, and that one makes Paxos safe. Before a proposer sends a value it asks a majority what
+they have accepted, and they promise to accept nothing older than its ballot. If a value was chosen before, at least one
+of them reports it, and the proposer must propose that value instead of its own. So every later ballot can only choose
+the same value again.
+
+Leslie Lamport, "Paxos Made Simple" (2001), section 2, called "the paper" here. Its proposal numbers are called ballots.
+Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced. Paxos is
+safe whatever happens. It decides as long as a majority of the acceptors answer in time and proposers do not outbid each
+other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
+"""
+
+from typing import Literal
+
+import msgspec
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Message, RpcError
+from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants, majority
+from chaosctl.node.role import Role
+
+# Messages: the two phases of section 2.2, then what learners and clients need.
+
+
+Ballot = tuple[int, str]
+"""Round and proposer. Ballots are ordered, and no two proposers share one."""
+
+NO_BALLOT: Ballot = (0, "")
+"""Lower than every ballot that a proposer uses."""
+
+Value = int | str
+
+
+class Proposal(msgspec.Struct, frozen=True):
+    """A value and the ballot under which a proposer proposes it."""
+
+    ballot: Ballot
+    value: Value
+
+
+class Prepare(Message):
+    """Phase 1(a): promise to accept nothing below this ballot, and tell me what you have accepted."""
+
+    ballot: Ballot
+
+    caption = "prepare {ballot}"
+
+
+class Promise(Message):
+    """Phase 1(b): I promise. `accepted` is the highest-numbered proposal that I have accepted, if any."""
+
+    ballot: Ballot
+    accepted: Proposal | None = None
+
+    caption = "promise {ballot}, has accepted {accepted}"
+
+
+class Accept(Message):
+    """Phase 2(a): accept this value under this ballot."""
+
+    ballot: Ballot
+    value: Value
+
+    caption = "accept {ballot}, value {value}"
+
+
+class Accepted(Message):
+    """Phase 2(b), to the proposer: I have accepted your proposal."""
+
+    ballot: Ballot
+
+    caption = "accepted {ballot}"
+
+
+class Refused(Message):
+    """I have promised a higher ballot. The proposer can give up early; safety does not need this answer."""
+
+    ballot: Ballot
+    promised: Ballot
+
+    caption = "refused {ballot}, promised {promised}"
+
+
+class Learn(Message):
+    """Phase 2(b), to the learners: I have accepted this proposal."""
+
+    ballot: Ballot
+    value: Value
+
+    caption = "learn {ballot}, value {value}"
+
+
+class Inform(Message):
+    """From the distinguished learner to the others: this value is chosen (2.3)."""
+
+    ballot: Ballot
+    value: Value
+
+    caption = "inform, value {value}"
+
+
+class Remind(Message):
+    """A learner asks an acceptor for its `Learn` again: the first was lost, or the learner forgot it in a crash."""
+
+    is_periodic = True
+
+
+class Propose(Message):
+    """A client asks for this value to be chosen."""
+
+    value: Value
+
+
+class ProposeOk(Message):
+    """The value that is chosen, perhaps another client's."""
+
+    value: Value
+
+
+class WhatIsChosen(Message):
+    """A client asks a learner for the chosen value."""
+
+
+class WhatIsChosenOk(Message):
+    """The chosen value, or none if this learner does not know of a majority that accepted one."""
+
+    value: Value | None = None
+
+
+# Events: what the checks compare. Multi-Paxos reports the same for every slot of its log.
+
+
+class Promised(Event):
+    """An acceptor promised to accept nothing below this ballot. Without a slot, the promise is for all slots."""
+
+    ballot: Ballot
+    slot: int | msgspec.UnsetType = 0
+
+
+class Proposed(Event):
+    """A proposer picked the value of its ballot."""
+
+    ballot: Ballot
+    value: object
+    slot: int = 0
+
+
+class ProposalAccepted(Event, tag="accepted"):
+    """An acceptor accepted a proposal."""
+
+    ballot: Ballot
+    value: object
+    slot: int = 0
+
+
+class BallotRefused(Event, tag="refused"):
+    """An acceptor refused a ballot, because it had promised a higher one."""
+
+    ballot: Ballot
+    promised: Ballot
+    slot: int = 0
+
+
+class ChosenSeen(Event):
+    """A proposer learned that its value is chosen, because a majority accepted it."""
+
+    ballot: Ballot
+    value: object
+    slot: int = 0
+
+    caption = "value {value} is chosen"
+
+
+class Learned(Event):
+    """A learner learned the chosen value."""
+
+    ballot: Ballot
+    value: object
+    slot: int = 0
+
+
+# The proposer (paper, 2.2).
+
+
+IDLE, PREPARING, ACCEPTING = "idle", "preparing", "accepting"
+
+
+class Proposer(Role["PaxosOptions"]):
+    """Runs one ballot at a time, for the client that waits longest, until it knows that a value is chosen.
+
+    The paper does not say when to send again and when to try again: see `retransmit` and `on_refused`. Two proposers
+    can outbid each other for ever (2.4). Random pauses that grow make this unlikely. A distinguished proposer prevents
+    it while that node answers.
+    """
+
+    async def start(self) -> None:
+        """Restart with the last round that was synced, and without a ballot."""
+        self.round: int = self.store.get("round", int, 0)
+        self.phase, self.ballot = IDLE, NO_BALLOT
+        self.promises: dict[str, Proposal | None] = {}
+        self.accepted_by: set[str] = set()
+        self.value: Value | None = None
+        self.chosen: Value | None = None
+        self.waiting: list[Propose] = []
+        self.backoff: float = self.options.backoff
+
+    async def on_propose(self, propose: Propose) -> None:
+        """Take a client's value. The client gets the chosen value as soon as this node knows it."""
+        if self.chosen is not None:
+            await self.reply(propose, ProposeOk(value=self.chosen))
+            return
+        if self.options.proposers == "distinguished" and await self.leave_to_another(propose):
+            return
+        self.waiting.append(propose)
+        if len(self.waiting) == 1:
+            await self.prepare()
+
+    async def leave_to_another(self, propose: Propose) -> bool:
+        """Have another node, the first that answers, propose a client's value; return whether one did (2.4)."""
+        proposers = self.placement["proposer"]
+        for other in proposers[: proposers.index(self.node_id)]:
+            try:
+                answer = await self.rpc(other, Propose(value=propose.value), self.options.request_timeout, ProposeOk)
+            except RpcError:
+                continue  # It is down, isolated or outbid: the next one may do better.
+            await self.reply(propose, answer)
+            return True
+        return False
+
+    async def prepare(self) -> None:
+        """Phase 1(a): begin a ballot above every ballot that this node knows.
+
+        The round is on disk before a `Prepare` leaves, so this node never uses a ballot twice, not even after a crash.
+        """
+        self.round += 1
+        self.phase, self.ballot, self.promises = PREPARING, (self.round, self.node_id), {}
+        ballot = self.ballot
+        self.store.put("round", self.round)
+        await self.store.sync("round")
+        await self.tell_acceptors(Prepare(ballot=ballot))
+        self.spawn(self.retransmit, ballot)
+
+    async def on_promise(self, promise: Promise) -> None:
+        """Phase 2(a): once a majority has promised this ballot, ask the acceptors to accept a value."""
+        if self.phase != PREPARING or promise.ballot != self.ballot:
+            return  # A promise for an earlier ballot, or one more than needed.
+        self.promises[promise.src] = promise.accepted
+        if len(self.promises) >= self.phase_1_quorum():
+            self.phase, self.accepted_by = ACCEPTING, set()
+            self.value = self.pick_value()
+            self.emit(Proposed(ballot=self.ballot, value=self.value))
+            await self.tell_acceptors(Accept(ballot=self.ballot, value=self.value))
+
+    def pick_value(self) -> Value:
+        """Return the value of the highest-numbered proposal reported, or a client's value if there is none.
+
+        This keeps a chosen value (P2c in the paper): if one exists, the highest-numbered proposal has it.
+        """
+        reported = [accepted for accepted in self.promises.values() if accepted is not None]
+        if reported:
+            return max(reported, key=lambda proposal: proposal.ballot).value
+        return self.waiting[0].value
+
+    async def on_accepted(self, accepted: Accepted) -> None:
+        """Answer the clients once a majority has accepted this ballot's proposal: its value is chosen."""
+        if self.phase != ACCEPTING or accepted.ballot != self.ballot:
+            return  # An answer for an earlier ballot: acceptances of different ballots do not add up.
+        self.accepted_by.add(accepted.src)
+        if len(self.accepted_by) >= self.phase_2_quorum():
+            assert self.value is not None, "acceptors accept only what this node proposed"
+            self.phase, self.chosen = IDLE, self.value
+            self.emit(ChosenSeen(ballot=self.ballot, value=self.value))
+            waiting, self.waiting, answer = self.waiting, [], ProposeOk(value=self.chosen)
+            for propose in waiting:
+                await self.reply(propose, answer)
+
+    def phase_1_quorum(self) -> int:
+        """Return how many acceptors must promise."""
+        return self.options.promises_needed(self.placement["acceptor"])
+
+    def phase_2_quorum(self) -> int:
+        """Return how many acceptors choose a value by accepting it under one ballot."""
+        return self.options.acceptances_needed(self.placement["acceptor"])
+
+    async def on_refused(self, refused: Refused) -> None:
+        """Give up a ballot that was outbid, and begin a higher one after a random pause, which grows each time."""
+        if self.phase == IDLE or refused.ballot != self.ballot:
+            return
+        self.phase, self.round = IDLE, max(self.round, refused.promised[0])
+        await self.sleep(self.random.uniform(0, self.backoff))
+        self.backoff = min(2 * self.backoff, self.options.backoff_max)
+        await self.prepare()
+
+    async def retransmit(self, ballot: Ballot) -> None:
+        """While this ballot runs, repeat the request of its current phase to acceptors that have not answered."""
+        while True:
+            await self.sleep(self.options.retransmit)
+            if self.ballot != ballot or self.phase == IDLE:
+                return
+            if self.phase == PREPARING:
+                await self.tell_acceptors(Prepare(ballot=ballot))
+            elif self.value is not None:
+                await self.tell_acceptors(Accept(ballot=ballot, value=self.value))
+
+    async def tell_acceptors(self, body: Prepare | Accept) -> None:
+        """Send a request to each acceptor that has not answered it."""
+        answered = self.promises if isinstance(body, Prepare) else self.accepted_by
+        for acceptor in self.placement["acceptor"]:
+            if acceptor not in answered:
+                await self.send(acceptor, body)
+
+
+# The acceptor (paper, 2.2).
+
+
+class Acceptor(Role["PaxosOptions"]):
+    """Promises ballots and accepts proposals. On disk: the highest ballot promised, and the last proposal accepted.
+
+    Safety rests on one rule: both are synced before the acceptor answers.
+    """
+
+    async def start(self) -> None:
+        """Restart with the promise and the proposal that were synced."""
+        self.promised: Ballot = self.store.get("promised", Ballot, NO_BALLOT)
+        self.accepted: Proposal | None = self.store.get("accepted", Proposal | None, None)
+
+    async def on_prepare(self, prepare: Prepare) -> None:
+        """Phase 1(b): promise to accept nothing below this ballot, and report the last accepted proposal."""
+        assert self.accepted is None or self.accepted.ballot <= self.promised, "to accept a ballot is to promise it"
+        if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.
+            await self.refuse(prepare)
+            return
+        accepted = self.accepted  # Read before the sync: other handlers run while we wait for the disk.
+        await self.keep_promise(prepare.ballot)
+        await self.reply(prepare, Promise(ballot=prepare.ballot, accepted=accepted))
+
+    async def keep_promise(self, ballot: Ballot) -> None:
+        """Put a promise on disk: a promise that a crash forgets is a broken promise."""
+        self.promised = ballot
+        self.store.put("promised", ballot)
+        self.emit(Promised(ballot=ballot), durable=True)
+        await self.store.sync("promise")
+
+    async def on_accept(self, accept: Accept) -> None:
+        """Phase 2(b): accept a proposal unless a higher ballot is promised, and tell the learners."""
+        if not self.may_accept(accept.ballot):
+            await self.refuse(accept)
+            return
+        self.promised, self.accepted = accept.ballot, Proposal(accept.ballot, accept.value)
+        self.store.put("promised", self.promised)
+        self.store.put("accepted", self.accepted)
+        self.emit(ProposalAccepted(ballot=accept.ballot, value=accept.value), durable=True)
+        await self.store.sync("accept")  # Both or neither, and before anyone counts this acceptor.
+        await self.reply(accept, Accepted(ballot=accept.ballot))
+        await self.tell_learners(Learn(ballot=accept.ballot, value=accept.value))
+
+    async def tell_learners(self, learn: Learn) -> None:
+        """Tell every learner, or only the distinguished one. A single acceptance does not choose a value (2.3)."""
+        learners = self.placement["learner"]
+        for learner in learners[:1] if self.options.learners == "distinguished" else learners:
+            await self.send(learner, learn)
+
+    def may_accept(self, ballot: Ballot) -> bool:
+        """Return whether no promise forbids this ballot (P1a in the paper)."""
+        return ballot >= self.promised
+
+    async def refuse(self, request: Prepare | Accept) -> None:
+        """Tell a proposer that this acceptor promised a higher ballot."""
+        self.emit(BallotRefused(ballot=request.ballot, promised=self.promised))
+        await self.reply(request, Refused(ballot=request.ballot, promised=self.promised))
+
+    async def on_remind(self, remind: Remind) -> None:
+        """Tell a learner again what was accepted, once it is on disk."""
+        accepted = self.accepted
+        await self.store.sync("remind")
+        if accepted is not None:
+            await self.reply(remind, Learn(ballot=accepted.ballot, value=accepted.value))
+
+
+# The learner (paper, 2.3).
+
+
+MAX_REMINDERS = 3
+"""How often a learner asks the acceptors before it answers that it knows no chosen value."""
+
+
+class Learner(Role["PaxosOptions"]):
+    """Finds out which value is chosen: it counts acceptors per ballot until one ballot has a majority.
+
+    Acceptances of the same value under different ballots do not add up. Every acceptor tells every learner, or only the
+    first, distinguished learner, which tells the others: fewer messages, one more delay. A learner keeps nothing on
+    disk. If it missed the news, it asks the acceptors when a client asks.
+    """
+
+    async def start(self) -> None:
+        """Start without a value."""
+        self.learned: Value | None = None
+        self.acceptors_of: dict[Ballot, set[str]] = {}
+
+    async def on_learn(self, learn: Learn) -> None:
+        """Count an acceptor for its ballot. A learned value never changes."""
+        acceptors = self.acceptors_of.setdefault(learn.ballot, set())
+        acceptors.add(learn.src)
+        if self.learned is None and len(acceptors) >= self.phase_2_quorum():
+            self.take(learn)
+            if self.options.learners == "distinguished" and self.node_id == self.placement["learner"][0]:
+                for learner in self.placement["learner"][1:]:
+                    await self.send(learner, Inform(ballot=learn.ballot, value=learn.value))
+
+    async def on_inform(self, inform: Inform) -> None:
+        """Learn the value that the distinguished learner found by counting."""
+        if self.learned is None:
+            self.take(inform)
+
+    def take(self, news: Learn | Inform) -> None:
+        """Remember the chosen value."""
+        self.learned = news.value
+        self.emit(Learned(ballot=news.ballot, value=news.value))
+
+    def phase_2_quorum(self) -> int:
+        """Return how many acceptors choose a value by accepting it under one ballot."""
+        return self.options.acceptances_needed(self.placement["acceptor"])
+
+    async def on_what_is_chosen(self, request: WhatIsChosen) -> None:
+        """Tell a client the chosen value. If it is not known here, ask the acceptors first."""
+        for _ in range(MAX_REMINDERS):
+            if self.learned is not None:
+                break
+            for acceptor in self.placement["acceptor"]:
+                await self.send(acceptor, Remind())
+            await self.sleep(self.options.retransmit)
+        await self.reply(request, WhatIsChosenOk(value=self.learned))
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class FlexibleQuorums(Options, frozen=True):
+    """How many acceptors each phase needs.
+
+    Only a quorum of phase 1 and one of phase 2 must share an acceptor, not two of the same phase (H. Howard, D. Malkhi,
+    A. Spiegelman, "Flexible Paxos: Quorum Intersection Revisited", 2016). A small quorum in phase 2 makes each command
+    of a stable leader cheaper, and a change of the leader more expensive.
+    """
+
+    phase_1: int = 0
+    """Acceptors that must promise. 0 means a majority."""
+    phase_2: int = 0
+    """Acceptors that must accept a value. 0 means a majority. Both together must exceed the number of acceptors."""
+
+    def quorums(self, usual: int) -> tuple[int, int]:
+        """Return how many promises make phase 1 and how many acceptances make phase 2."""
+        return self.phase_1 or usual, self.phase_2 or usual
+
+    def promises_needed(self, acceptors: tuple[str, ...]) -> int:
+        """Return how many of these acceptors must promise."""
+        return self.quorums(majority(len(acceptors)))[0]
+
+    def acceptances_needed(self, acceptors: tuple[str, ...]) -> int:
+        """Return how many of these acceptors choose a value by accepting it under one ballot."""
+        return self.quorums(majority(len(acceptors)))[1]
+
+
+class PaxosOptions(FlexibleQuorums, frozen=True):
+    """What the paper leaves open, mostly for proposers."""
+
+    retransmit: Timeout = 0.05
+    """Time until an unanswered request is sent again."""
+    backoff: Pause = 0.01
+    """After a refusal, a proposer waits for a random part of this time. It doubles with each refusal."""
+    backoff_max: Pause = 0.2
+    """Limit of this doubling."""
+    proposers: Literal["duelling", "distinguished"] = "duelling"
+    """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
+    answers (2.4).
+    """
+    request_timeout: Timeout = 0.1
+    """With "distinguished" proposers: how long a node waits for that answer."""
+    learners: Literal["all", "distinguished"] = "all"
+    """"all": acceptors inform every learner. "distinguished": they inform one, which informs the others (2.3)."""
+
+
+PAXOS = Pattern(
+    name="paxos",
+    summary="Single-decree Paxos: proposers, acceptors and learners agree on one value",
+    roles={"proposer": Proposer, "acceptor": Acceptor, "learner": Learner},
+    workloads=("consensus",),
+    checks=(
+        "agreement",
+        "validity",
+        "promise-kept",
+        "one-value-a-ballot",
+        "adoption",
+        "learned-is-chosen",
+    ),
+    options=PaxosOptions,
+    grace=1.5,
+    broken=Variants("chaosctl.patterns.consensus.paxos_broken:BROKEN"),
+    sometimes=("refused", "chosen_seen", "learned"),
+    quorum=majority,
+    quorum_role="acceptor",
+    serving_role="proposer",
+)

@@ -1,0 +1,92 @@
+"""Broken variants: common bugs in Raft; each overrides one step of the election or of log replication."""
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.consensus.raft import LEADER, Replica, Voter
+from chaosctl.patterns.elections.leadership import NoFence, WhoLeads, WhoLeadsOk
+
+# Leader election.
+
+
+class VotesUnsynced(Voter):
+    """Votes before the vote is on disk. After a crash, it votes again in the same term."""
+
+    violates = "election-safety"
+
+    async def sync_vote(self) -> None:
+        """Leave the vote to the next sync."""
+
+
+class VotesAgain(Voter):
+    """Votes for every node that asks, also in the same term."""
+
+    violates = "one-vote-a-term"
+
+    def may_vote_for(self, candidate: str) -> bool:  # noqa: ARG002 (the bug)
+        return True
+
+
+class CountsReplies(Voter):
+    """Counts votes instead of voters. A duplicated message counts twice."""
+
+    violates = "quorum-backed"
+
+    async def count_vote(self, term: int, voter: str) -> None:
+        """Count a second answer of a voter as that of another one."""
+        await super().count_vote(term, f"{voter} again" if voter in self.votes else voter)
+
+
+class HalfIsEnough(Voter):
+    """Treats half of an even number of nodes as a majority. Both halves can elect a leader."""
+
+    violates = "quorum-backed"
+
+    def quorum(self) -> int:
+        """Return half of the voters, rounded up."""
+        return (len(self.voters) + 1) // 2
+
+
+class BelievesItself(Voter):
+    """Confirms that it leads without asking a majority. An isolated leader does this beside its successor."""
+
+    violates = "one-effective-leader"
+
+    async def on_who_leads(self, request: WhoLeads) -> None:
+        """Answer at once."""
+        if self.state == LEADER:
+            await self.reply(request, WhoLeadsOk(leader=self.node_id, term=self.current_term))
+        else:
+            await super().on_who_leads(request)
+
+
+ELECTION_BROKEN: dict[str, type[Role]] = {
+    "vote-unsynced": VotesUnsynced,
+    "votes-again": VotesAgain,
+    "vote-counter": CountsReplies,
+    "half-quorum": HalfIsEnough,
+    "unconfirmed": BelievesItself,
+    "no-fence": NoFence,
+}
+
+
+# Log replication.
+
+
+class CommitsOldTerms(Replica):
+    """Commits an entry of an earlier term once a majority has it. A later leader can overwrite it (figure 8)."""
+
+    violates = "leader-completeness"
+
+    def may_commit(self, index: int) -> bool:  # noqa: ARG002 (the bug)
+        return True
+
+
+class AppendsUnsynced(Replica):
+    """Confirms entries before they are on disk. A crash loses a committed entry."""
+
+    violates = "linearizable"
+
+    async def sync_entries(self) -> None:
+        """Leave the entries to the next sync."""
+
+
+RAFT_BROKEN: dict[str, type[Role]] = {"old-term-commit": CommitsOldTerms, "append-unsynced": AppendsUnsynced}

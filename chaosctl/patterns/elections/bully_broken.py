@@ -1,0 +1,31 @@
+"""Broken variants: common bugs in elections with a majority rule; each overrides one step."""
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.elections.bully import Member
+from chaosctl.patterns.elections.leadership import NoFence
+
+
+class TieServes(Member):
+    """Treats half of an even number of nodes as a majority. After a partition, both halves work."""
+
+    violates = "one-effective-leader"
+
+    def is_quorum(self, members: set[str]) -> bool:
+        """Return whether these are at least half of all members."""
+        return 2 * len(members) >= len(self.members)
+
+
+class CountsVisible(Member):
+    """Counts a majority only of the nodes that it reaches. During a partition, each side has a majority."""
+
+    violates = "one-effective-leader"
+
+    def is_quorum(self, members: set[str]) -> bool:
+        """Return whether these are a majority of the members that answered a recent heartbeat."""
+        # A member counts as reachable if it has answered one of the rounds within the last `suspect` seconds.
+        recent_rounds = round(self.options.suspect / self.options.heartbeat)
+        reachable = self.rounds.backers(self.rounds.current - recent_rounds)
+        return 2 * len(members) > len(reachable)
+
+
+BROKEN: dict[str, type[Role]] = {"tie-serves": TieServes, "counts-visible": CountsVisible, "no-fence": NoFence}

@@ -1,0 +1,32 @@
+"""Broken variants: common bugs with failure detectors; each overrides one step of the monitor."""
+
+import math
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.elections.failure_detector import Heartbeat, Monitor, Suspicion
+
+
+class WaitsForFirstHeartbeat(Monitor):
+    """Watches a node only after its first heartbeat. A node that crashed earlier is never suspected."""
+
+    violates = "strong-completeness"
+
+    def new_suspicion(self, node: str) -> Suspicion:
+        """Wait for the first heartbeat without a limit."""
+        suspicion = super().new_suspicion(node)
+        suspicion.detector.fresh_until = math.inf
+        return suspicion
+
+
+class NeverForgives(Monitor):
+    """Never withdraws a suspicion. After a pause, a running node stays suspected."""
+
+    violates = "eventual-accuracy"
+
+    async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
+        """Ignore heartbeats of suspected nodes."""
+        if not self.suspicions[heartbeat.src].was_suspected:
+            await super().on_heartbeat(heartbeat)
+
+
+BROKEN: dict[str, type[Role]] = {"needs-to-meet": WaitsForFirstHeartbeat, "never-forgives": NeverForgives}

@@ -1,0 +1,33 @@
+"""Broken variants: common bugs in elections on a ring."""
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.elections.leadership import NoFence, WhoLeads, WhoLeadsOk
+from chaosctl.patterns.elections.ring import RingMember
+
+
+class CountsVisible(RingMember):
+    """Counts a majority only of the nodes that are left in the ring. During a partition, each side has a majority."""
+
+    violates = "one-effective-leader"
+
+    def is_quorum(self, members: set[str]) -> bool:
+        """Return whether these are a majority of the members that took part in a recent circuit."""
+        recent_circuits = round(self.options.suspect / self.options.heartbeat)
+        reachable = self.circuits.backers(self.circuits.current - recent_circuits)
+        return 2 * len(members) > len(reachable)
+
+
+class BelievesItself(RingMember):
+    """Confirms that it leads without asking a majority. An isolated node with a slow clock does this too long."""
+
+    violates = "one-effective-leader"
+
+    async def on_who_leads(self, request: WhoLeads) -> None:
+        """Answer at once."""
+        if self.is_serving:
+            await self.reply(request, WhoLeadsOk(leader=self.node_id, term=self.term))
+        else:
+            await super().on_who_leads(request)
+
+
+BROKEN: dict[str, type[Role]] = {"counts-visible": CountsVisible, "unconfirmed": BelievesItself, "no-fence": NoFence}

@@ -1,0 +1,1 @@
+"""Key-value stores, from a single node to CP and AP replication."""

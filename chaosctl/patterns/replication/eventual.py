@@ -1,0 +1,570 @@
+"""Eventual consistency, as in Dynamo: every node answers clients, and replicas exchange their data later.
+
+Each key has N replicas. A read needs answers from R of them, and a write from W.
+
+Every node can coordinate every request. It sends the request to all replicas of the key, and answers the client after
+the first R or W of them. So with R = W = 1, a node serves clients even if it is alone. Meanwhile, replicas may differ,
+and clients may read old values. Three mechanisms make replicas equal again: a read updates the old ones that it finds
+(read repair); a coordinator keeps the writes that a silent replica has missed (hinted handoff); and each node exchanges
+its data with a random other one from time to time (anti-entropy).
+
+This works because values can be merged, and the order and number of merges do not matter. What happens to concurrent
+writes depends on the type of the value (crdt.py): one of them wins, or all are kept, or they add up.
+
+G. DeCandia and others, "Dynamo: Amazon's Highly Available Key-value Store" (2007), called "the paper" here. Messages
+may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced. When writes stop and
+links work, all replicas become equal. Nothing is linearizable, not even with R + W > N: two reads during a write may
+return first the new value and then the old one, because a read does not store its value before it answers
+(quorum_register.py does).
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import reduce
+from typing import Annotated, Any, Literal, NamedTuple, TypeVar
+from zlib import crc32
+
+import msgspec
+from msgspec import Meta
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
+from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants
+from chaosctl.node.requests import claim_request
+from chaosctl.node.role import Role
+from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
+from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
+
+# Messages: clients' for sets and counters, then those of the paper. Read and write are in key_value.py.
+
+
+class Add(Request):
+    """A client adds an element to a set."""
+
+    key: int | str
+    element: Any
+
+
+class AddOk(Message):
+    """The element is added."""
+
+
+class Remove(Request):
+    """A client removes an element from a set."""
+
+    key: int | str
+    element: Any
+
+
+class RemoveOk(Message):
+    """The element is removed, as far as this node knew it."""
+
+
+class Increment(Request):
+    """A client adds an amount to a counter. It may be negative."""
+
+    key: int | str
+    amount: int
+
+
+class IncrementOk(Message):
+    """The amount is added."""
+
+
+class Fetch(Message):
+    """A coordinator reads a replica."""
+
+    round: int
+    key: str
+
+    caption = "fetch {key}"
+
+
+class FetchOk(Message):
+    """The state of the key here, if there is any."""
+
+    round: int
+    state: State | None = None
+
+    caption = "fetch ok"
+
+
+class Store(Message):
+    """A coordinator sends a replica an update, to merge."""
+
+    round: int
+    key: str
+    state: State
+
+    caption = "store {key}"
+
+
+class StoreOk(Message):
+    """The update is on disk here."""
+
+    round: int
+
+    caption = "store ok"
+
+
+class Hint(Message):
+    """A coordinator gives its hinted handoff an update that the replica `replica` has not confirmed."""
+
+    round: int
+    replica: str = msgspec.field(name="home")
+    key: str
+    state: State
+
+    caption = "hint for {replica}"
+
+
+class HintOk(Message):
+    """The hint is on disk."""
+
+    round: int
+    replica: str = msgspec.field(name="home")
+
+    caption = "hint ok"
+
+
+class HandBack(Message):
+    """You have missed this update."""
+
+    key: str
+    state: State
+
+    caption = "hand back"
+
+
+class HandBackOk(Message):
+    """The update is on disk here."""
+
+
+class Push(Message):
+    """Anti-entropy: everything that the sender has and the receiver should have."""
+
+    states: dict[str, State]
+
+    is_periodic = True
+
+
+class Newer(Message):
+    """Newer states than yours: the answer to `Push`, or a read repair."""
+
+    states: dict[str, State]
+
+    caption = "newer"
+
+
+# Events.
+
+
+class Replaced(Event):
+    """A write replaced siblings that had these values."""
+
+    key: int | str
+    value: Any
+    values: list[Any]
+
+
+class Stored(Event):
+    """A replica has this version of a key."""
+
+    key: str
+    version: int
+
+
+class HandedBack(Event):
+    """Hinted handoff brought a replica an update that it had missed."""
+
+    home: str
+    key: str
+
+
+# The coordinator and the replica: every node is both.
+
+
+@dataclass
+class Round:
+    """A client's request at its coordinator. The messages to and from the replicas carry its number, as `round`."""
+
+    request: Message
+    key: str
+    quorum: int
+    """How many replicas must answer: R or W."""
+    success_reply: Message
+    """The answer to an update, or to a read that finds no value."""
+    update: State | None = None
+    """The state to store, or None for a read."""
+    replicas: list[str] = field(default_factory=list)
+    """The replicas that were asked."""
+    answers: dict[str, State | None] = field(default_factory=dict)
+    """The state at each replica that has answered."""
+    is_answered: bool = False
+
+
+StateT = TypeVar("StateT", Latest, Siblings, Elements, Counter)
+
+MIN_TICK_S = 1e-6
+"""Seconds between two timestamps of a node, at least: its clock may be coarse."""
+
+ROUND_BITS = 20
+"""After each start, a node numbers its rounds from a random multiple of 2**ROUND_BITS.
+
+Round numbers are not on disk. If every start counted from 0, a late answer from before a crash could count for a new
+round with the same number.
+"""
+
+
+class Replica(Role["EventualOptions"]):
+    """Coordinates requests for all keys, and has a copy of some or all of them.
+
+    Clients send no versions. So a write replaces what its coordinator knew: its own copy, and what it has read or
+    written for clients before.
+    """
+
+    async def start(self) -> None:
+        """Restart with the copies that were synced, as a new actor.
+
+        An actor is the name under which a node numbers its updates. A crash may have lost the latest numbers, so each
+        start needs a new name.
+        """
+        self.actor = f"{self.node_id}/{self.random.getrandbits(32):08x}"
+        self.copies: dict[str, State] = self.store.scan("key/", State)
+        self.client_states: dict[str, State] = {}  # What clients have read and written here since the start.
+        self.rounds: dict[int, Round] = {}
+        self.last_round = self.random.getrandbits(32) << ROUND_BITS
+        self.last_reading = 0.0  # The latest wall-clock timestamp that this node gave to a write.
+        for key in self.copies:
+            self.record_version(key)
+        if self.options.gossip:
+            self.spawn(self.gossip)
+
+    # Clients' requests (the paper's section 4.5).
+
+    async def on_read(self, read: Read) -> None:
+        """Read all replicas, and answer with the merged state of the first R."""
+        await self.begin_round(Round(read, f"key/{read.key}", quorum=self.options.r, success_reply=ReadOk(value=None)))
+
+    async def on_write(self, write: Write) -> None:
+        """Store a new version at all replicas. It replaces what this node knows."""
+        key = f"key/{write.key}"
+        if self.options.conflict == "siblings":
+            siblings = self.known_state(key, Siblings)
+            replaced = siblings.values()
+            state = siblings.write(self.actor, write.value)
+            await self.update(write, state, WriteOk(), replaced)
+        else:
+            latest = self.known_state(key, Latest)
+            await self.update(write, Latest(self.next_stamp(latest.stamp), write.value), WriteOk(), [latest.value])
+
+    async def on_increment(self, increment: Increment) -> None:
+        """Add the amount to this actor's sums."""
+        counter = self.known_state(f"key/{increment.key}", Counter)
+        await self.update(increment, counter.increment(self.actor, increment.amount), IncrementOk())
+
+    async def on_add(self, add: Add) -> None:
+        """Add the element."""
+        elements = self.known_state(f"key/{add.key}", Elements)
+        await self.update(add, elements.add(self.actor, add.element), AddOk())
+
+    async def on_remove(self, remove: Remove) -> None:
+        """Remove the element, as far as this node knows it."""
+        elements = self.known_state(f"key/{remove.key}", Elements)
+        if remove.element not in elements.read():
+            raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "nobody has shown that element here")
+        await self.update(remove, elements.remove(remove.element), RemoveOk())
+
+    def known_state(self, key: str, kind: type[StateT]) -> StateT:
+        """Return what this node knows of a key: its own copy, and what clients have read and written here."""
+        state = self.merge(self.copies.get(key), self.client_states.get(key))
+        return state if isinstance(state, kind) else kind()
+
+    def next_stamp(self, previous: Stamp) -> Stamp:
+        """Return a new timestamp: above the one that is replaced, or the time of this node's clock."""
+        if self.options.stamps == "lamport":
+            return Stamp(previous.time + 1, self.actor)
+        self.last_reading = max(self.now(), self.last_reading + MIN_TICK_S)
+        return Stamp(self.last_reading, self.actor)
+
+    async def update(
+        self, request: Write | Increment | Add | Remove, state: State, reply: Message, replaced: Iterable[Any] = ()
+    ) -> None:
+        """Store a new state at all replicas, unless the request came twice.
+
+        `replaced` has the values that a write overwrites. The event `Replaced` reports them to the checks.
+        """
+        if not claim_request(self.store, request):
+            return
+        key = f"key/{request.key}"
+        self.client_states[key] = state
+        if isinstance(request, Write):
+            self.emit(Replaced(key=request.key, value=request.value, values=list(replaced)))
+        if isinstance(request, Increment):
+            # An increment that runs twice counts twice. So the note that this request has run must be on disk before
+            # any replica gets the update. Otherwise a duplicate could run again after a crash.
+            await self.store.sync("request")
+        await self.begin_round(Round(request, key, quorum=self.options.w, success_reply=reply, update=state))
+
+    # The coordinator.
+
+    async def begin_round(self, round_: Round) -> None:
+        """Send a request to all replicas of its key, or only to as many as must answer."""
+        round_.replicas = self.replicas_of(round_.key)
+        if self.options.ask == "quorum":
+            round_.replicas = self.random.sample(round_.replicas, min(round_.quorum, len(round_.replicas)))
+        self.last_round += 1
+        number = self.last_round
+        self.rounds[number] = round_
+        self.spawn(self.expire, number)
+        for replica in round_.replicas:
+            if round_.update is None:
+                await self.send(replica, Fetch(round=number, key=round_.key))
+            else:
+                await self.send(replica, Store(round=number, key=round_.key, state=round_.update))
+
+    def replicas_of(self, key: str) -> list[str]:
+        """Return the N replicas of a key. Its hash chooses the first one (the paper's section 4.2)."""
+        first = crc32(key.encode()) % len(self.nodes)
+        ring = [*self.nodes[first:], *self.nodes[:first]]
+        return ring[: self.options.n] if self.options.n else ring
+
+    async def on_fetch_ok(self, answer: FetchOk) -> None:
+        """Count a replica that was read."""
+        await self.count_answer(answer.round, answer.src, answer.state)
+
+    async def on_store_ok(self, answer: StoreOk) -> None:
+        """Count a replica that has the update."""
+        if round_ := self.rounds.get(answer.round):
+            await self.count_answer(answer.round, answer.src, round_.update)
+
+    async def on_hint_ok(self, answer: HintOk) -> None:
+        """Count a hint that is on disk as if its replica had answered.
+
+        A write can thus reach W answers although fewer than W replicas have it. The paper calls this a sloppy quorum
+        (section 4.6).
+        """
+        if round_ := self.rounds.get(answer.round):
+            await self.count_answer(answer.round, answer.replica, round_.update)
+
+    async def count_answer(self, number: int, replica: str, state: State | None) -> None:
+        """Answer the client after R or W replicas. The request ends when all have answered."""
+        round_ = self.rounds.get(number)
+        if round_ is None:
+            return
+        assert replica in round_.replicas, "only the replicas that were asked count"
+        round_.answers[replica] = state
+        if len(round_.answers) >= round_.quorum and not round_.is_answered:
+            round_.is_answered = True
+            await self.reply(round_.request, self.build_reply(round_))
+        if len(round_.answers) == len(round_.replicas):
+            await self.end_round(number)
+
+    def build_reply(self, round_: Round) -> Message:
+        """Return the answer for the client, and remember what it has read.
+
+        A later write through this node must replace what the client has read, even if the copy here is older.
+        """
+        state = reduce(self.merge, round_.answers.values(), None)
+        if round_.update is not None or state is None:
+            return round_.success_reply
+        self.client_states[round_.key] = self.merge(self.client_states.get(round_.key), state) or state
+        return ReadOk(value=state.read())
+
+    async def expire(self, number: int) -> None:
+        """Leave hints for silent replicas. If there is still no quorum later, the request fails."""
+        await self.sleep(self.options.request_timeout)
+        round_ = self.rounds.get(number)
+        if round_ is None:
+            return
+        if self.options.handoff and round_.update is not None:
+            silent_replicas = [replica for replica in round_.replicas if replica not in round_.answers]
+            for replica in silent_replicas:
+                await self.send(self.node_id, Hint(round=number, replica=replica, key=round_.key, state=round_.update))
+        await self.sleep(self.options.request_timeout)
+        await self.end_round(number)
+        if not round_.is_answered:
+            # A failed read has changed nothing. A failed update may have reached some replicas, and TIMEOUT tells the
+            # client that the outcome is unknown.
+            code = ErrorCode.TEMPORARILY_UNAVAILABLE if round_.update is None else ErrorCode.TIMEOUT
+            await self.reply(round_.request, Error(code=code, text="no quorum of copies"))
+
+    async def end_round(self, number: int) -> None:
+        """End a request. After a read, update the replicas that were behind (read repair)."""
+        round_ = self.rounds.pop(number, None)
+        if round_ is None or round_.update is not None or not self.options.read_repair:
+            return
+        newest = reduce(self.merge, round_.answers.values(), None)
+        for replica, state in round_.answers.items():
+            if newest is not None and state != newest:
+                await self.send(replica, Newer(states={round_.key: newest}))
+
+    # The replica.
+
+    async def on_fetch(self, fetch: Fetch) -> None:
+        """Return the copy here."""
+        await self.reply(fetch, FetchOk(round=fetch.round, state=self.copies.get(fetch.key)))
+
+    async def on_store(self, store: Store) -> None:
+        """Merge an update. It is on disk before the answer."""
+        await self.merge_in({store.key: store.state})
+        await self.reply(store, StoreOk(round=store.round))
+
+    async def on_hand_back(self, hint: HandBack) -> None:
+        """Merge an update that this node has missed."""
+        await self.merge_in({hint.key: hint.state})
+        await self.reply(hint, HandBackOk())
+
+    async def merge_in(self, states: dict[str, State]) -> None:
+        """Merge states into the copies here, and return when they are on disk."""
+        newer = {key: self.merge(self.copies.get(key), state) or state for key, state in states.items()}
+        changed = [key for key, state in newer.items() if state != self.copies.get(key)]
+        for key in changed:
+            self.copies[key] = newer[key]
+            self.store.put(key, newer[key])
+        await self.store.sync("take")
+        for key in changed:
+            self.record_version(key)
+
+    def record_version(self, key: str) -> None:
+        """Record the version here, so that chaosctl can tell when replicas are equal."""
+        encoded = msgspec.json.encode(self.copies[key], order="deterministic")
+        self.emit(Stored(key=key.removeprefix("key/"), version=crc32(encoded)))
+
+    def merge(self, one: State | None, other: State | None) -> State | None:
+        """Merge two states. This is a method so that a broken variant can replace it."""
+        return merge_states(one, other)
+
+    # Anti-entropy (the paper's section 4.7), without Merkle trees: a random node, push and pull (A. Demers and others,
+    # "Epidemic Algorithms for Replicated Database Maintenance", 1987, section 1.3).
+
+    async def gossip(self) -> None:
+        """Push everything to a random node from time to time."""
+        while len(self.nodes) > 1:
+            await self.sleep(self.options.gossip * self.random.uniform(0.5, 1.5))
+            peer = self.choose_peer()
+            await self.send(peer, Push(states=self.shared_with(peer)))
+
+    def choose_peer(self) -> str:
+        """Return any other node. If it is down, the next choice will be another one."""
+        return self.random.choice([node for node in self.nodes if node != self.node_id])
+
+    def shared_with(self, peer: str) -> dict[str, State]:
+        """Return the copies here that the other node should have too."""
+        return {key: state for key, state in self.copies.items() if peer in self.replicas_of(key)}
+
+    async def on_push(self, push: Push) -> None:
+        """Merge what is newer, and return what the sender has missed."""
+        missed = {}
+        for key, ours in self.shared_with(push.src).items():
+            theirs = push.states.get(key)
+            merged = self.merge(theirs, ours)
+            if merged is not None and merged != theirs:
+                missed[key] = merged
+        await self.merge_in(push.states)
+        if missed:
+            await self.reply(push, Newer(states=missed))
+
+    async def on_newer(self, newer: Newer) -> None:
+        """Merge what is newer."""
+        await self.merge_in(newer.states)
+
+
+# Hinted handoff (the paper's section 4.6). As in Cassandra, the coordinator's node keeps the hints.
+
+
+class MissedUpdate(NamedTuple):
+    """What a replica has missed of a key."""
+
+    replica: str
+    key: str
+    state: State
+
+
+class Handoff(Role["EventualOptions"]):
+    """Keeps hints on disk, and sends them to their replicas."""
+
+    async def start(self) -> None:
+        """Restart with the hints that were synced."""
+        self.hints: dict[str, MissedUpdate] = self.store.scan("hint/", MissedUpdate)
+        self.spawn(self.hand_back)
+
+    async def on_hint(self, hint: Hint) -> None:
+        """Merge the hint with earlier ones for the same replica and key.
+
+        It counts in place of the replica, so it must be on disk before the answer.
+        """
+        name = f"hint/{hint.replica}/{hint.key}"
+        before = self.hints[name].state if name in self.hints else None
+        self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state) or hint.state)
+        self.store.put(name, self.hints[name])
+        await self.store.sync("hint")
+        await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
+
+    async def hand_back(self) -> None:
+        """Try to deliver all hints from time to time."""
+        while True:
+            await self.sleep(self.options.handoff_retry)
+            for replica in sorted({missed.replica for missed in self.hints.values()}):
+                await self.hand_back_to(replica)
+
+    async def hand_back_to(self, replica: str) -> None:
+        """Send a replica its hints one by one. Stop if it does not answer."""
+        hints = {name: missed for name, missed in self.hints.items() if missed.replica == replica}
+        for name, missed in hints.items():
+            request = HandBack(key=missed.key, state=missed.state)
+            try:
+                await self.rpc(replica, request, self.options.request_timeout, HandBackOk)
+            except RpcError:
+                return
+            if self.hints[name] == missed:  # Else it has missed another update meanwhile.
+                del self.hints[name]
+                self.store.delete(name)
+                self.emit(HandedBack(home=replica, key=missed.key.removeprefix("key/")))
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class EventualOptions(Options, frozen=True):
+    """How replicas resolve conflicts, and how they exchange writes."""
+
+    conflict: Literal["last-writer-wins", "siblings"] = "last-writer-wins"
+    """Of concurrent writes, "last-writer-wins" keeps the newest. "siblings" keeps all until the next write. Sets and
+    counters always merge.
+    """
+    stamps: Literal["lamport", "wall"] = "lamport"
+    """What makes a write newer: "lamport" clocks, or the "wall" clocks of the nodes."""
+    n: Annotated[int, Meta(ge=0)] = 0
+    """Replicas of each key. 0 means all nodes."""
+    r: Annotated[int, Meta(ge=1)] = 1
+    """Replicas that must answer a read."""
+    w: Annotated[int, Meta(ge=1)] = 1
+    """Replicas that must answer a write."""
+    ask: Literal["all", "quorum"] = "all"
+    """Send each request to "all" replicas, or only to a random "quorum"."""
+    gossip: Pause = 0.05
+    """Time between exchanges with a random node. 0 means never."""
+    read_repair: bool = True
+    """A read updates old replicas."""
+    handoff: bool = True
+    """A node keeps writes for a silent replica and sends them later."""
+    handoff_retry: Timeout = 0.1
+    """Time between these attempts."""
+    request_timeout: Timeout = 0.15
+    """Time until a replica counts as silent. After twice this time, the request fails."""
+
+
+EVENTUAL = Pattern(
+    name="eventual",
+    summary="Every node answers, and replicas converge later, as in Dynamo",
+    roles={"replica": Replica, "handoff": Handoff},
+    roles_on_every_node=("replica",),
+    workloads=("key-value", "set", "counter"),
+    checks=("convergence", "hints-delivered", "discarded-for-good"),
+    options=EventualOptions,
+    settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
+    broken=Variants("chaosctl.patterns.replication.eventual_broken:BROKEN"),
+    sometimes=("stored", "handed_back"),
+    serving_role="replica",
+)

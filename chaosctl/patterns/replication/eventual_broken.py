@@ -1,0 +1,48 @@
+"""Broken variants: common bugs with eventual consistency; each overrides one step of one role."""
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.replication.crdt import Latest, State, merge_states
+from chaosctl.patterns.replication.eventual import Handoff, Hint, HintOk, MissedUpdate, Replica
+
+
+class TiesByArrival(Replica):
+    """Keeps the first of two writes with equal clocks. Replicas that received them in another order differ."""
+
+    violates = "convergence"
+
+    def merge(self, one: State | None, other: State | None) -> State | None:
+        """Ignore the writer in the timestamp."""
+        if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp.time == other.stamp.time:
+            return one
+        return merge_states(one, other)
+
+
+class FixedPeer(Replica):
+    """Gossips with one fixed neighbour: n1 with n2, n3 with n4. Writes do not reach the other pair."""
+
+    violates = "convergence"
+
+    def choose_peer(self) -> str:
+        """Return the other node of the pair."""
+        index = self.nodes.index(self.node_id)
+        partner = index + 1 if index % 2 == 0 else index - 1
+        # With an odd number of nodes, the last one has no partner, and chooses itself.
+        return self.nodes[min(partner, len(self.nodes) - 1)]
+
+
+class VolatileHints(Handoff):
+    """Keeps hints only in memory. A crash loses writes that another node has missed."""
+
+    violates = "convergence"
+
+    async def on_hint(self, hint: Hint) -> None:
+        """Answer before the hint is on disk."""
+        self.hints[f"hint/{hint.replica}/{hint.key}"] = MissedUpdate(hint.replica, hint.key, hint.state)
+        await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
+
+
+BROKEN: dict[str, type[Role]] = {
+    "ties-by-arrival": TiesByArrival,
+    "fixed-peer": FixedPeer,
+    "volatile-hints": VolatileHints,
+}

@@ -1,0 +1,440 @@
+"""Primary and backup: two copies of a store, and no answer to a client before both have the data.
+
+The primary numbers the writes, saves them, and copies them to the backup. It answers when the backup has them on disk.
+While one of the two is away, the store refuses requests, unless an operator decides that the backup goes on alone: two
+nodes cannot tell a crash from a partition. The operator tells the backup `promote`, and the backup begins a new view
+without the old primary. When this one returns, it replaces its data with a copy of the new primary's, and becomes the
+backup.
+
+A *view* says which server is the primary and which the backup. For example:
+
+    view 1   primary n1, backup n2   n1 crashes, and the operator promotes n2
+    view 2   primary n2, no backup   n1 returns, hears of view 2, and sends `Join`
+    view 3   primary n2, backup n1   n1 gets all entries in a `Transfer`
+
+P. Alsberg, J. Day, "A Principle for Resilient Sharing of Distributed Resources" (1976); views are numbered as in N.
+Budhiraja, K. Marzullo, F. Schneider, S. Toueg, "The Primary-Backup Approach" (1993). Messages may be lost, late,
+doubled or out of order, and a node comes back from a crash with what it synced. In mode "synchronous" the store is
+linearizable, also in partitions, and whatever the operator orders. Only the backup of a view can be promoted, and only
+a primary without a backup can take one, so each view has one primary.
+
+In mode "asynchronous", the primary answers first and copies later. A promotion then loses the writes that were not
+copied yet; the old primary counts them when it returns (event `discarded`). With `switch = "automatic"`, the servers
+promote themselves, which is wrong in a partition (no_partition.py).
+"""
+
+from typing import Any, Literal, NamedTuple, TypeVar
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import ErrorCode, Message, RpcError
+from chaosctl.node.pattern import Duration, Interval, Pattern, Timeout, Variants
+from chaosctl.node.requests import request_id_of
+from chaosctl.node.role import Role
+from chaosctl.patterns.elections.failure_detector import DetectorOptions, Suspicion
+from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
+from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
+
+# Messages. Clients' messages are in key_value.py.
+
+
+class Entry(NamedTuple):
+    """A value and the number of its write. Only the primary numbers writes, and each view begins with equal copies."""
+
+    sequence: int
+    value: Any
+
+
+Entries = dict[str, Entry]
+"""Entries by row: `key/NAME` has a key's value, and `client/NAME` the number of a client's last write request."""
+
+
+class View(NamedTuple):
+    """The roles of the two copies. A higher number is newer. Without a backup, the primary serves alone."""
+
+    number: int
+    primary: str
+    backup: str = ""  # Empty while the primary is alone.
+
+
+class Announce(Message):
+    """The primary tells all nodes its view."""
+
+    view: View
+
+    is_periodic = True
+
+
+class Replicate(Message):
+    """The primary copies these entries to its backup. Without entries, it asks whether the backup is in this view."""
+
+    view: View
+    entries: Entries
+
+    caption = "replicate"
+
+
+class ReplicateOk(Message):
+    """I am in this view, and the entries are on disk."""
+
+
+class Join(Message):
+    """A server that is not in the newest view asks to become its backup."""
+
+    view: View
+
+    caption = "join"
+
+
+class Transfer(Message):
+    """All entries, for the new backup. `base`: the last write before the primary was promoted."""
+
+    view: View
+    entries: Entries
+    base: int
+
+    caption = "transfer all entries"
+
+
+# Events. `term` is the number of the view.
+
+
+class WentAlone(Event):
+    """The backup began a view without the old primary."""
+
+    term: int
+
+    caption = "goes on alone"
+
+
+class Sequenced(Event):
+    """The primary gave a write this number."""
+
+    sequence: int
+    key: int | str
+    value: Any
+
+
+class Discarded(Event):
+    """An old primary replaced its data, and lost the writes after number `base`. `values`: the last one of each key."""
+
+    term: int
+    base: int
+    writes: int
+    values: list[tuple[str, Any]]
+
+    caption = "discards {writes} writes"
+
+
+# The servers.
+
+
+AnswerT = TypeVar("AnswerT", bound=Message)
+
+
+class Server(Role["PrimaryBackupOptions"]):
+    """One of the two copies, on the first two nodes. The others only forward requests to the primary.
+
+    The number of each client's last write is copied with the data. So a write that comes twice has one effect, also
+    after a promotion.
+    """
+
+    async def start(self) -> None:
+        """Restart in the view that was synced. Its primary does not lead before the backup has agreed."""
+        self.view: View = self.store.get("view", View, View(1, *self.nodes[:2]))
+        self.newest_view = self.view  # Ahead of `view` while this server is not part of the newest one.
+        self.base: int = self.store.get("base", int, 0)  # The last write before this server went on alone.
+        self.entries: Entries = self.store.scan("key/", Entry) | self.store.scan("client/", Entry)
+        self.last_sequence = highest_sequence(self.entries)
+        self.copied_up_to = 0  # In mode "asynchronous": the last write that the backup has confirmed.
+        # The entries that may be newer than `copied_up_to`. Keeping them apart saves a scan of all entries per batch.
+        self.uncopied = dict(self.entries)
+        self.is_leading = False  # This server is the primary and serves clients: see `confirm_view`.
+        # Watches the other copy's heartbeats, and suspects it if they stop. It watches nobody until the first one.
+        self.suspicion = Suspicion(self)
+        self.spawn(self.send_heartbeats)
+        if self.options.mode == "asynchronous":
+            self.spawn(self.replicate_periodically)
+        if self.options.switch == "automatic":
+            self.spawn(self.watch_partner)
+
+    # Clients.
+
+    async def on_read(self, read: Read) -> None:
+        """Answer when the backup confirms that it is in this view, and has the value.
+
+        Otherwise an old primary could return old values, or a write that a promotion has discarded.
+        """
+        if self.newest_view.primary != self.node_id:
+            await self.reply(read, await self.forward(read, ReadOk))
+            return
+        self.refuse_unless_leading()
+
+        view = self.view  # Read before the sync: another view may begin while we wait for the disk.
+        row = f"key/{read.key}"
+        entry = self.entries.get(row)
+        await self.store.sync("read")
+        await self.confirm_read(view, {row: entry} if entry else {})
+        await self.reply(read, ReadOk(value=entry.value if entry else None))
+
+    async def on_write(self, write: Write) -> None:
+        """Save the write here, then at the backup, then answer. So the primary is never behind its backup."""
+        if self.newest_view.primary != self.node_id:
+            await self.reply(write, await self.forward(write, WriteOk))
+            return
+        self.refuse_unless_leading()
+        client, number = request_id_of(write)
+        last_request = self.entries.get(f"client/{client}")
+        if last_request is not None and last_request.value >= number:
+            return  # It was done before, here or by an earlier primary.
+
+        view = self.view
+        sequence = self.last_sequence + 1
+        entries = {f"key/{write.key}": Entry(sequence, write.value), f"client/{client}": Entry(sequence, number)}
+        self.save(entries)
+        self.emit(Sequenced(sequence=sequence, key=write.key, value=write.value))
+        await self.store.sync("write")
+        await self.confirm_write(view, entries)
+        await self.reply(write, WriteOk())
+
+    async def confirm_read(self, view: View, entries: Entries) -> None:
+        """Return when the backup has what a read returns, and is in this view."""
+        await self.wait_for_backup(view, entries)
+
+    async def confirm_write(self, view: View, entries: Entries) -> None:
+        """Return when the backup has a write."""
+        await self.wait_for_backup(view, entries)
+
+    async def wait_for_backup(self, view: View, entries: Entries) -> None:
+        """Return when the backup has these entries; raises RpcError if it does not confirm: the outcome is unknown."""
+        if self.options.mode == "synchronous" and view.backup and not await self.replicate(view, entries):
+            raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm")
+
+    def refuse_unless_leading(self) -> None:
+        """Refuse a request before anything is written, if the backup cannot confirm it anyway."""
+        assert not self.is_leading or self.is_primary(), "only the primary of the newest view leads"
+        if not self.is_leading:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no backup, or another view")
+
+    async def forward(self, request: Message, answer: type[AnswerT]) -> AnswerT:
+        """Ask the primary. If it fails or does not answer, so does this request.
+
+        The primary may itself wait `request_timeout` for its backup, so this node waits twice as long.
+        """
+        return await self.rpc(self.newest_view.primary, request, 2 * self.options.request_timeout, answer)
+
+    # The two copies.
+
+    async def replicate(self, view: View, entries: Entries) -> bool:
+        """Send entries to the backup. Return whether it is in this view, and has them on disk."""
+        request = Replicate(view=view, entries=entries)
+        try:
+            await self.rpc(view.backup, request, self.options.request_timeout, ReplicateOk)
+        except RpcError:
+            return False
+        return True
+
+    async def replicate_periodically(self) -> None:
+        """In mode "asynchronous": send the backup the writes that it has not confirmed."""
+        while True:
+            await self.sleep(self.options.lag)
+            view = self.view
+            if not self.is_leading or not view.backup:
+                continue
+            batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
+            self.uncopied = dict(batch)
+            if batch and await self.replicate(view, batch) and view == self.view:
+                self.copied_up_to = highest_sequence(batch)
+
+    async def on_replicate(self, request: Replicate) -> None:
+        """Save newer entries before the answer. Refuse the primary of another view."""
+        if not self.accepts(request):
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
+        self.save({row: entry for row, entry in request.entries.items() if self.is_newer(row, entry)})
+        await self.store.sync("copy")
+        await self.reply(request, ReplicateOk())
+
+    def accepts(self, request: Replicate) -> bool:
+        """Return whether this message is from the primary of the present view."""
+        return request.view == self.view and self.view.backup == self.node_id
+
+    def is_newer(self, row: str, entry: Entry) -> bool:
+        """Return whether this entry is from a later write than the one here. Messages may overtake each other."""
+        return row not in self.entries or entry.sequence > self.entries[row].sequence
+
+    def save(self, entries: Entries) -> None:
+        """Store these entries, on disk with the next sync."""
+        self.entries |= entries
+        self.uncopied |= entries
+        self.last_sequence = max(self.last_sequence, highest_sequence(entries))
+        for row, entry in entries.items():
+            self.store.put(row, entry)
+
+    # Views.
+
+    async def send_heartbeats(self) -> None:
+        """As the primary of the newest view, announce it, and lead while the backup agrees."""
+        while True:
+            if self.is_primary():
+                view = self.view  # Another one may begin during the sync.
+                await self.store.sync("view")  # No other primary may step down for a view that a crash forgets.
+                for node in self.nodes:
+                    if node != self.node_id:
+                        await self.send(node, Announce(view=view))
+                await self.confirm_view(view)
+            await self.sleep(self.options.heartbeat)
+
+    async def confirm_view(self, view: View) -> None:
+        """Lead if the backup is in this view, or if the view has no backup."""
+        agreed = not view.backup or await self.replicate(view, {})
+        if view != self.view or not self.is_primary():
+            return  # Another view began meanwhile.
+        if agreed:
+            # The backup's answer counts as its heartbeat. A primary without a backup watches nobody.
+            self.suspicion.hear(view.backup or None)
+            if not self.is_leading:
+                self.is_leading = True
+                self.emit(BecameLeader(term=view.number))
+        elif self.options.mode == "synchronous":
+            self.step_down("no-backup")
+
+    def is_primary(self) -> bool:
+        """Return whether this node is the primary, and knows no newer view."""
+        return self.view == self.newest_view and self.view.primary == self.node_id
+
+    def step_down(self, why: str) -> None:
+        """Stop serving."""
+        if self.is_leading:
+            self.is_leading = False
+            self.emit(SteppedDown(term=self.view.number, why=why))
+
+    async def on_announce(self, announce: Announce) -> None:
+        """Follow the newest view. A server that is not in it asks to join."""
+        if announce.view > self.newest_view:
+            self.step_down("newer-view")
+            self.newest_view = announce.view
+        if announce.view == self.view:
+            self.suspicion.hear(announce.src)
+        elif announce.view > self.view and self.node_id in self.nodes[:2]:
+            await self.send(announce.src, Join(view=announce.view))
+
+    async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
+        """Obey an operator: `promote` lets the backup go on alone. It then refuses the old primary."""
+        if command == "promote" and self.view == self.newest_view and self.view.backup == self.node_id:
+            self.go_alone()
+
+    async def watch_partner(self) -> None:
+        """With an automatic switch, go on alone when the other copy is suspected. In a partition, this is wrong.
+
+        `suspicion.node` is None until this server has heard the other copy in this view and since its own start. Until
+        then it must not go on alone: the other copy may have gone on alone already, with writes that are missing here.
+        """
+        while True:
+            await self.sleep(self.options.heartbeat)
+            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
+                self.go_alone()
+
+    def has_partner(self) -> bool:
+        """Return whether this node is one of two in the newest view."""
+        return self.view == self.newest_view and bool(self.view.backup) and self.node_id in self.view
+
+    def go_alone(self) -> None:
+        """Begin the next view without the other copy. This node leads it once it is on disk."""
+        self.base = self.last_sequence
+        self.store.put("base", self.base)
+        self.enter_view(View(self.view.number + 1, self.node_id))
+        self.emit(WentAlone(term=self.view.number), durable=True)
+
+    def enter_view(self, view: View) -> None:
+        """Enter a newer view. It is on disk with the next sync."""
+        self.step_down("newer-view")
+        self.view = view
+        self.newest_view = max(view, self.newest_view)
+        self.suspicion = Suspicion(self)
+        self.copied_up_to = 0
+        self.uncopied = dict(self.entries)
+        self.store.put("view", view)
+
+    async def on_join(self, join: Join) -> None:
+        """Take a backup. From now on, this primary answers nothing that the backup does not have.
+
+        A `Join` from the present backup means that it has not received its `Transfer`. It gets a new one, in the same
+        view.
+        """
+        if not self.is_primary() or self.view.backup not in ("", join.src):
+            return  # Only a primary without another backup can take one.
+        if not self.view.backup:
+            self.enter_view(View(self.view.number + 1, self.node_id, join.src))
+        transfer = Transfer(view=self.view, entries=dict(self.entries), base=self.base)
+        await self.store.sync("view")  # With all entries: the backup must not have one that a crash here forgets.
+        if transfer.view == self.view:
+            await self.send(join.src, transfer)
+
+    async def on_transfer(self, transfer: Transfer) -> None:
+        """Become the backup, and replace the data here with the primary's. Count the writes that this discards.
+
+        If this server was the primary, it may have numbered writes that its backup never got. If the backup was
+        promoted after write 40 (`base`) and this server has reached 43, three writes are discarded.
+        """
+        if transfer.view <= self.view:
+            return  # It is late, and must not undo what was copied since.
+        if self.view.primary == self.node_id and self.last_sequence > transfer.base:
+            self.report_discarded(transfer.base)
+        self.enter_view(transfer.view)
+        self.replace_entries(transfer.entries)
+        await self.store.sync("transfer")
+
+    def report_discarded(self, base: int) -> None:
+        """Report the writes here after number `base`, which the new primary does not have."""
+        values = [
+            (row.removeprefix("key/"), entry.value)
+            for row, entry in self.entries.items()
+            if row.startswith("key/") and entry.sequence > base
+        ]
+        writes = self.last_sequence - base
+        self.emit(Discarded(term=self.view.number, base=base, writes=writes, values=values), durable=True)
+
+    def replace_entries(self, entries: Entries) -> None:
+        """Replace all entries with these."""
+        for row in self.entries:
+            self.store.delete(row)
+        self.entries = {}
+        self.uncopied = {}
+        self.last_sequence = 0
+        self.save(entries)
+
+
+def highest_sequence(entries: Entries) -> int:
+    """Return the number of the latest write among these entries, or 0 if there are none."""
+    return max((entry.sequence for entry in entries.values()), default=0)
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class PrimaryBackupOptions(DetectorOptions, frozen=True):
+    """When the primary confirms a write, and how the backup takes over."""
+
+    mode: Literal["synchronous", "asynchronous"] = "synchronous"
+    """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""
+    heartbeat: Interval = 0.03
+    """Time between heartbeats."""
+    request_timeout: Timeout = 0.15
+    """How long the primary waits for the backup."""
+    lag: Duration = 0.1
+    """With "asynchronous": how long the primary collects writes before it sends them."""
+    switch: Literal["manual", "automatic"] = "manual"
+    """"manual": an operator promotes the backup. "automatic": the backup takes over when it suspects the primary."""
+
+
+PRIMARY_BACKUP = Pattern(
+    name="primary-backup",
+    summary="Two copies that must both answer. An administrator promotes the backup",
+    roles={"server": Server},
+    workloads=("key-value",),
+    checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
+    options=PrimaryBackupOptions,
+    leader_event="became_leader",
+    stepped_down_event="stepped_down",
+    broken=Variants("chaosctl.patterns.replication.primary_backup_broken:BROKEN"),
+    sometimes=("stepped_down",),  # Others need an operator.
+)

@@ -1,0 +1,45 @@
+"""Broken variants: common bugs with a primary and its backup; each overrides one step."""
+
+from chaosctl.node.messages import ErrorCode, RpcError
+from chaosctl.node.role import Role
+from chaosctl.patterns.replication.primary_backup import Entries, Replicate, ReplicateOk, Server, View, highest_sequence
+
+
+class ReadsAlone(Server):
+    """Reads without asking the backup. An old primary returns old values."""
+
+    violates = "linearizable"
+
+    async def confirm_read(self, view: View, entries: Entries) -> None:
+        """Return at once."""
+
+
+class NoFence(Server):
+    """The backup accepts writes of an old primary, which therefore never steps down."""
+
+    violates = "linearizable"
+
+    def accepts(self, request: Replicate) -> bool:
+        """Ignore the view."""
+        return bool(request.view)
+
+
+class AcknowledgesFirst(Server):
+    """The backup confirms a write before it is on disk. If it crashes and becomes primary, the write is lost."""
+
+    violates = "linearizable"
+
+    async def on_replicate(self, request: Replicate) -> None:
+        """Answer before the sync."""
+        if not self.accepts(request):
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
+        self.save(request.entries)
+        self.last_sequence = highest_sequence(self.entries)  # A late message may have overwritten the last write.
+        await self.reply(request, ReplicateOk())
+
+
+BROKEN: dict[str, type[Role]] = {
+    "reads-alone": ReadsAlone,
+    "no-fence": NoFence,
+    "acknowledges-first": AcknowledgesFirst,
+}

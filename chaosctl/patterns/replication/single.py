@@ -1,0 +1,125 @@
+"""A single node: a store without replication, to compare the others with.
+
+The first node has the data, and the other nodes forward requests to it. It answers after the data is on disk. This is
+true for reads too: otherwise a client could read a value that a crash then takes back. So the store is linearizable,
+whatever the network does. The price: while the first node is down or isolated, no client is served.
+"""
+
+from typing import Any, TypeVar
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import ErrorCode, Message, RpcError
+from chaosctl.node.pattern import Options, Pattern, Timeout
+from chaosctl.node.requests import claim_request
+from chaosctl.node.role import Role
+from chaosctl.patterns.replication.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
+
+AnswerT = TypeVar("AnswerT", bound=Message)
+
+
+class SingleOptions(Options, frozen=True):
+    """How long requests wait."""
+
+    request_timeout: Timeout = 0.5
+    """How long the other nodes wait for the one that stores the data."""
+
+
+class CameBack(Event):
+    """The node restarted, and found data on its disk."""
+
+
+class Server(Role[SingleOptions]):
+    """Has the data on the first node, and forwards requests on the others."""
+
+    async def start(self) -> None:
+        """Restart with what was synced."""
+        if self.store.scan("key/", Any):
+            self.emit(CameBack())
+
+    async def on_read(self, read: Read) -> None:
+        """Return the value once it is on disk."""
+        if self.must_forward():
+            await self.reply(read, await self.forward(read, ReadOk))
+            return
+        value = self.store.get(f"key/{read.key}", Any, None)
+        await self.store.sync("read")
+        await self.reply(read, ReadOk(value=value))
+
+    async def on_write(self, write: Write) -> None:
+        """Write, sync, answer."""
+        if self.must_forward():
+            await self.reply(write, await self.forward(write, WriteOk))
+            return
+        if not claim_request(self.store, write):
+            return  # The network doubled the request. Writing again could undo a later write.
+        self.store.put(f"key/{write.key}", write.value)
+        await self.store.sync("write")
+        await self.reply(write, WriteOk())
+
+    async def on_cas(self, cas: Cas) -> None:
+        """Compare and set: write `cas.to` if the value is `cas.from_`.
+
+        A refusal tells the client the current value, as a read does. So it too waits until that value is on disk.
+        """
+        if self.must_forward():
+            await self.reply(cas, await self.forward(cas, CasOk))
+            return
+        if not claim_request(self.store, cas):
+            return  # The network doubled the request.
+        value = self.store.get(f"key/{cas.key}", Any, None)
+        if value == cas.from_:
+            self.store.put(f"key/{cas.key}", cas.to)
+        await self.store.sync("cas")
+        if value != cas.from_:
+            raise RpcError(ErrorCode.PRECONDITION_FAILED, f"expected {cas.from_!r}, found {value!r}")
+        await self.reply(cas, CasOk())
+
+    def must_forward(self) -> bool:
+        """Return whether another node has the data."""
+        return self.node_id != self.nodes[0]
+
+    async def forward(self, request: Message, answer: type[AnswerT]) -> AnswerT:
+        """Ask the node that has the data. If it refuses or does not answer, so does this node."""
+        return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)
+
+
+# Broken variants: each overrides one step.
+
+
+class AnswersFirst(Server):
+    """Confirms a write before it is on disk. A crash in between loses the write."""
+
+    violates = "linearizable"
+
+    async def on_write(self, write: Write) -> None:
+        """Answer before the sync."""
+        if self.must_forward():
+            await super().on_write(write)
+            return
+        self.store.put(f"key/{write.key}", write.value)
+        await self.reply(write, WriteOk())
+
+
+class ReadsUnsynced(Server):
+    """Returns a value before it is on disk. A crash takes back what a client has read."""
+
+    violates = "linearizable"
+
+    async def on_read(self, read: Read) -> None:
+        """Answer before the sync."""
+        if self.must_forward():
+            await super().on_read(read)
+            return
+        await self.reply(read, ReadOk(value=self.store.get(f"key/{read.key}", Any, None)))
+
+
+SINGLE = Pattern(
+    name="single",
+    summary="One node without replication, to compare with",
+    roles={"server": Server},
+    workloads=("key-value",),
+    checks=("linearizable",),
+    sometimes=("came_back",),
+    options=SingleOptions,
+    broken={"answers-first": AnswersFirst, "forgets-reads": ReadsUnsynced},
+)

@@ -1,0 +1,1 @@
+"""Distributed transactions: two-phase commit (XA), TCC, saga, outbox and message transaction."""

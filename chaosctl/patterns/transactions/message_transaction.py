@@ -1,0 +1,533 @@
+"""Message transaction: a broker hides a message until the sender's local transaction has committed.
+
+A transfer changes accounts on two nodes. The node that takes the money is the producer, the other one the consumer. In
+six steps: (1) the producer sends a half message; (2) the broker saves it, hides it and confirms it; (3) the producer
+carries out its local transaction and (4) tells the broker the outcome, commit or rollback; (5) if the broker hears no
+outcome, it asks for it; (6) the broker delivers a committed message until it is consumed.
+
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`. A *half message* is one that the broker has saved but must not deliver
+yet.
+
+The producer saves the outcome in its local transaction, so it can answer the broker even after a crash. If the broker
+asks before there is an outcome, the producer saves a rollback. This is a fence: the local transaction may still be
+running, and must not commit any more.
+
+Apache RocketMQ, "Transactional Message", for the six steps; DTM's QueryPrepared for the fence, which RocketMQ leaves to
+its users. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced.
+A transfer is complete in the end, whatever happens. The price: a consumer cannot refuse, and while the broker is down,
+no request that needs two nodes succeeds.
+"""
+
+from enum import StrEnum
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import ErrorCode, Message, RpcError
+from chaosctl.node.pattern import BrokerSync, Pattern, Placement, Timeout, Variants
+from chaosctl.node.role import LockTimeout, Role, Transaction
+from chaosctl.patterns.transactions import accounts
+from chaosctl.patterns.transactions.accounts import (
+    Aborted,
+    Absorbed,
+    AcceptedTransfer,
+    AccountOptions,
+    Audit,
+    AuditOk,
+    Began,
+    Cause,
+    Decided,
+    Effects,
+    MessageAcknowledged,
+    MessageDone,
+    MessageStored,
+    Order,
+    Outcome,
+    Redelivered,
+    Transfer,
+    TransferOk,
+    cause_of,
+    holder_of,
+)
+
+# Messages. Clients' messages are in accounts.py.
+
+
+class LocalOutcome(StrEnum):
+    """How the producer's local transaction ended."""
+
+    COMMIT = "commit"
+    ROLLBACK = "rollback"
+
+
+class Payload(msgspec.Struct):
+    """The part of a message for one consumer: what it adds to its accounts."""
+
+    gid: str
+    effects: Effects
+
+
+class Forward(Message, tag="forward_transfer"):
+    """A client's transfer or order, for the node that holds the first account: the producer."""
+
+    gid: str
+    legs: Effects
+
+    caption = "forward transfer"
+
+
+class Half(Message):
+    """Step 1: save this message, but do not deliver it yet."""
+
+    gid: str
+    payloads: list[Payload] = msgspec.field(name="parcels")
+
+    caption = "half message"
+
+
+class HalfOk(Message):
+    """Step 2: the half message is on disk."""
+
+
+class End(Message):
+    """Step 4: the outcome of the local transaction. It has no answer: if it is lost, the broker asks."""
+
+    gid: str
+    outcome: LocalOutcome
+
+    caption = "end, {outcome}"
+
+
+class Check(Message):
+    """Step 5: the broker asks for the outcome of the local transaction."""
+
+    gid: str
+
+    caption = "check the outcome"
+
+
+class Deliver(Message, tag="deliver_parcel"):
+    """Step 6: a consumer's part of a committed message. It is repeated until it is consumed."""
+
+    payload: Payload = msgspec.field(name="parcel")
+
+    caption = "deliver"
+
+
+class Consumed(Message):
+    """The changes are on disk here."""
+
+    gid: str
+
+
+class Checked(Event):
+    """The broker asked for the outcome of a transaction."""
+
+    gid: str
+
+
+class DeadLettered(Event):
+    """The broker gave up a message. It delivers it again if an operator wants this."""
+
+    message: str
+    gid: str
+    tries: int
+
+    caption = "gives up after {tries} tries"
+
+
+# The producer and the consumer: every node that holds accounts is both.
+
+
+class Failure(NamedTuple):
+    """Why a producer could not commit: a text for the client, and a `Cause` for the metrics if one is known."""
+
+    text: str
+    cause: str
+
+
+ROLLED_BACK_BEFORE = Failure("it was rolled back before", cause="")
+"""The failure to report if this attempt met no error, but the saved outcome is a rollback.
+
+The broker's check, or an earlier copy of the request, has then saved that rollback first.
+"""
+
+
+class ResourceManager(Role["MessageTransactionOptions"]):
+    """Holds accounts, and produces and consumes messages about them.
+
+    A transfer has at most one consumer. An order has two: the stock produces, because it may refuse, and the payment
+    and the sale consume. If the customer has too little money, the message becomes a dead letter, and an operator must
+    decide.
+
+    Rows: `account/`, `outcome/` (of transactions that began here), `inbox/` (messages that were consumed here).
+    """
+
+    async def start(self) -> None:
+        """Open the accounts at the first start."""
+        self.holders = self.placement["resource-manager"]
+        await accounts.open_accounts(self)
+
+    async def on_transfer(self, transfer: Transfer) -> None:
+        """Move money between two accounts. The node of the source produces."""
+        await self.accept(transfer, accounts.legs_of(transfer, self.options))
+
+    async def on_order(self, order: Order) -> None:
+        """Sell one unit of an item. The node of the stock produces.
+
+        Only the producer can refuse a request, and the node of the first leg produces. So the stock's leg moves to the
+        front, and an item that is sold out is refused at once.
+        """
+        legs = accounts.legs_of(order, self.options)
+        stock = f"stock/{order.item}"
+        await self.accept(order, {stock: legs.pop(stock), **legs})
+
+    async def accept(self, request: Transfer | Order, legs: Effects) -> None:
+        """Produce the message here, or forward the request to the node that holds the first account."""
+        gid = accounts.gid_of(request)
+        forward = Forward(gid=gid, legs=legs)
+        producer = next(iter(accounts.group_by_holder(legs, self.holders)))
+        if producer == self.node_id:
+            await self.produce(forward)
+        else:
+            await self.rpc(producer, forward, self.options.forward_timeout, TransferOk)
+        await self.reply(request, accounts.success_reply(request))
+
+    async def on_forward_transfer(self, forward: Forward) -> None:
+        """Produce the message for a request that came to another node."""
+        await self.produce(forward)
+        await self.reply(forward, TransferOk())
+
+    async def produce(self, forward: Forward) -> None:
+        """Steps 1, 3 and 4; raises RpcError if the transaction is rolled back, or its outcome is unknown.
+
+        The saved outcome decides, not the result of this attempt. The broker's check may have saved a rollback
+        meanwhile, or an earlier copy of the request may have committed. If all accounts are on this node, there are no
+        payloads, and the broker takes no part.
+        """
+        effects = accounts.group_by_holder(forward.legs, self.holders)
+        self.emit(Began(gid=forward.gid, participants=sorted(effects)))
+        payloads = [Payload(forward.gid, effects[consumer]) for consumer in effects if consumer != self.node_id]
+
+        failure = await self.try_to_commit(forward, effects, payloads) or ROLLED_BACK_BEFORE
+        try:
+            outcome = await self.settle_outcome(forward.gid, failure.cause)  # A check may have decided it meanwhile.
+        except LockTimeout as timeout:
+            raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout  # The outcome is unknown.
+
+        if payloads:
+            await self.send(self.placement["broker"][0], End(gid=forward.gid, outcome=outcome))
+        if outcome != LocalOutcome.COMMIT:
+            raise RpcError(accounts.error_code_of(failure.cause), failure.text)
+
+    async def try_to_commit(
+        self, forward: Forward, effects: dict[str, Effects], payloads: list[Payload]
+    ) -> Failure | None:
+        """Steps 1 and 3: send the half message, then run the local transaction. Return the failure, if any."""
+        broker = self.placement["broker"][0]
+        try:
+            if payloads:
+                await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), self.options.half_timeout, HalfOk)
+        except RpcError as refusal:
+            return Failure(refusal.text, Cause.BROKER_UNAVAILABLE)
+
+        try:
+            await self.carry_out(forward, effects)
+        except LockTimeout as timeout:
+            return Failure(str(timeout), Cause.LOCK_TIMEOUT)
+        except RpcError as refusal:
+            return Failure(refusal.text, cause_of(refusal))
+        return None
+
+    async def carry_out(self, forward: Forward, effects: dict[str, Effects]) -> None:
+        """Step 3, the local transaction: change the accounts and save the outcome, unless there is one."""
+        async with self.database.transaction("local") as transaction:
+            if await transaction.get(f"outcome/{forward.gid}", LocalOutcome) is not None:
+                return  # The request came twice, or a check came first.
+            await accounts.apply_effects(transaction, effects[self.node_id])
+            await transaction.put(f"outcome/{forward.gid}", LocalOutcome.COMMIT)
+            self.emit(Decided(gid=forward.gid, decision=Outcome.COMMIT, participants=sorted(effects)), durable=True)
+            self.emit(AcceptedTransfer(gid=forward.gid, legs=forward.legs), durable=True)
+            accounts.record_effects(self, forward.gid, effects[self.node_id])
+
+    async def settle_outcome(self, gid: str, cause: str) -> LocalOutcome:
+        """Return the outcome of a local transaction. If there is none yet, roll it back for this cause.
+
+        This is the fence. Reading the row `outcome/` locks it, and `carry_out` reads the same row first. So either the
+        local transaction commits and this returns its outcome, or this saves a rollback and the local transaction does
+        nothing.
+        """
+        async with self.database.transaction("fence") as transaction:
+            outcome: LocalOutcome | None = await transaction.get(f"outcome/{gid}", LocalOutcome)
+            if outcome is None:
+                await self.save_rollback(transaction, gid, cause)
+        return outcome or LocalOutcome.ROLLBACK
+
+    async def save_rollback(self, transaction: Transaction, gid: str, cause: str) -> None:
+        """Save a rollback: the local transaction can no longer commit."""
+        await transaction.put(f"outcome/{gid}", LocalOutcome.ROLLBACK)
+        self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=[], cause=cause), durable=True)
+        self.emit(Aborted(gid=gid), durable=True)
+
+    async def on_check(self, check: Check) -> None:
+        """Step 5: answer the broker from the database, which survives a crash."""
+        await self.send(check.src, End(gid=check.gid, outcome=await self.answer_check(check.gid)))
+
+    async def answer_check(self, gid: str) -> LocalOutcome:
+        """Return the outcome to tell the broker."""
+        return await self.settle_outcome(gid, Cause.CHECK_BACK)
+
+    async def on_deliver_parcel(self, deliver: Deliver) -> None:
+        """Consume a message, and confirm it when its effects are on disk."""
+        payload = deliver.payload
+        try:
+            await self.consume(payload)
+        except (LockTimeout, RpcError):
+            return  # Not confirmed: it will come again.
+        await self.reply(deliver, Consumed(gid=payload.gid))
+
+    async def consume(self, payload: Payload) -> None:
+        """Change the accounts once, however often the message comes; raises RpcError or LockTimeout."""
+        async with self.database.transaction("consume") as transaction:
+            if await self.is_received(transaction, payload):
+                self.emit(Absorbed(gid=payload.gid))
+                return
+            if objection := await accounts.find_objection(transaction, payload.effects, self.options.limit):
+                raise RpcError(ErrorCode.ABORT, objection)
+            await accounts.apply_effects(transaction, payload.effects)
+            await transaction.put(f"inbox/{payload.gid}", value=True)
+            accounts.record_effects(self, payload.gid, payload.effects)
+
+    async def is_received(self, transaction: Transaction, payload: Payload) -> bool:
+        """Return whether the message came before. The transaction that consumes it must ask this.
+
+        The read locks the inbox row until that transaction ends. So two copies that arrive together cannot both find it
+        missing.
+        """
+        return bool(await transaction.get(f"inbox/{payload.gid}", bool, default=False))
+
+    async def on_audit(self, audit: Audit) -> None:
+        """Tell a client the balances."""
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
+
+
+# The broker.
+
+
+class StoredMessage(msgspec.Struct):
+    """A message on the broker's disk. It is half until its transaction has committed.
+
+    `payloads`: those that are not consumed yet, each for another consumer. `tries`: how often they were delivered.
+    """
+
+    gid: str
+    payloads: list[Payload]
+    producer: str
+    is_half: bool = True
+    tries: int = 0
+
+
+class Broker(Role["MessageTransactionOptions"]):
+    """Saves half messages, finds out their outcome, and delivers them.
+
+    After too many deliveries, a message becomes a dead letter, which is kept until an operator has it delivered again.
+    The broker asks for a missing outcome for ever. RocketMQ discards the message after 15 times, and then the transfer
+    stays incomplete.
+
+    On disk: `message/`, `dead/` (dead letters) and `over/` (gids of messages that are done).
+    """
+
+    async def start(self) -> None:
+        """Continue with every message on disk."""
+        self.committing: set[str] = set()  # Gids of messages whose commit is not on disk yet.
+        for stored in self.store.scan("message/", StoredMessage).values():
+            self.spawn(self.process_message, stored.gid)
+
+    async def on_half(self, half: Half) -> None:
+        """Step 2: save a half message once, and confirm it when it is on disk."""
+        gid = half.gid
+        if not self.is_known(gid):
+            self.store.put(f"message/{gid}", StoredMessage(gid, half.payloads, half.src))
+            self.emit(MessageStored(message=gid), durable=True)
+            self.spawn(self.process_message, gid)
+        await self.store.sync("half")
+        # A real Redis server may lose a message that it has confirmed (option `broker_sync`). These events record what
+        # it confirmed.
+        if self.options.broker != "embedded":
+            for payload in half.payloads:
+                self.emit(MessageAcknowledged(message=gid, consumer=self.consumer_of(payload)))
+        await self.reply(half, HalfOk())
+
+    def is_known(self, gid: str) -> bool:
+        """Return whether this message is here, or was: a late copy of it must not start again."""
+        return any(self.store.get(f"{table}/{gid}", Any) is not None for table in ("message", "dead", "over"))
+
+    async def process_message(self, gid: str) -> None:
+        """Ask for the outcome of a half message, and deliver a committed one, until it is done or a dead letter."""
+        while (stored := self.store.get(f"message/{gid}", StoredMessage)) is not None:
+            # A commit that is not on disk yet must not be delivered. Such a message only waits here: `check` asks
+            # nothing about it, and `on_end` delivers it after the sync.
+            if stored.is_half or gid in self.committing:
+                await self.sleep(self.options.check_after)
+                await self.check(gid, stored.producer)
+            elif stored.tries < self.options.max_deliveries:
+                await self.deliver(stored)
+                await self.sleep(self.options.retry)
+            else:
+                await self.park(gid, stored)
+                return  # An operator can start this again.
+
+    async def deliver(self, stored: StoredMessage) -> None:
+        """Step 6: send each consumer its part. This needs no sync: a crash only causes more deliveries."""
+        assert not stored.is_half, "only a committed message is delivered"
+        if stored.tries:
+            for _ in stored.payloads:  # One event per consumer.
+                self.emit(Redelivered(message=stored.gid, nth=stored.tries))
+        stored.tries += 1
+        self.store.put(f"message/{stored.gid}", stored)
+        for payload in stored.payloads:
+            await self.send(self.consumer_of(payload), Deliver(payload=payload))
+
+    def consumer_of(self, payload: Payload) -> str:
+        """Return the node that consumes this part."""
+        return holder_of(next(iter(payload.effects)), self.placement["resource-manager"])
+
+    async def park(self, gid: str, stored: StoredMessage) -> None:
+        """Make a message a dead letter: it is kept, but no longer delivered."""
+        self.store.delete(f"message/{gid}")
+        self.store.put(f"dead/{gid}", stored)
+        self.emit(DeadLettered(message=gid, gid=gid, tries=stored.tries), durable=True)
+        await self.store.sync("park")
+
+    async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
+        """Obey an operator: `redeliver` delivers all dead letters again."""
+        if command != "redeliver":
+            return
+        for stored in self.store.scan("dead/", StoredMessage).values():
+            stored.tries = 0
+            self.store.delete(f"dead/{stored.gid}")
+            self.store.put(f"message/{stored.gid}", stored)
+            self.emit(MessageStored(message=stored.gid), durable=True)
+            self.spawn(self.process_message, stored.gid)
+        await self.store.sync("redeliver")
+
+    async def check(self, gid: str, producer: str) -> None:
+        """Step 5: ask the producer for the outcome, unless it is known by now."""
+        stored: StoredMessage | None = self.store.get(f"message/{gid}", StoredMessage)
+        if stored is not None and stored.is_half:
+            self.emit(Checked(gid=gid))
+            await self.send(producer, Check(gid=gid))
+
+    async def on_end(self, end: End) -> None:
+        """Commit a half message, or delete it. The first outcome counts."""
+        stored: StoredMessage | None = self.store.get(f"message/{end.gid}", StoredMessage)
+        if stored is None or not stored.is_half:
+            return
+        if end.outcome != LocalOutcome.COMMIT:
+            await self.forget(end.gid)
+            return
+        stored.is_half = False
+        self.store.put(f"message/{end.gid}", stored)
+        self.committing.add(end.gid)
+        await self.store.sync("commit")  # A consumer must not see a message that a crash turns back into a half.
+        self.committing.discard(end.gid)
+        # Read the message again, because it may be done by now. If the disk lost an earlier commit, the message was
+        # delivered before, and its consumer's confirmation may have arrived during the sync.
+        stored = self.store.get(f"message/{end.gid}", StoredMessage)
+        if stored is not None:
+            await self.deliver(stored)
+
+    async def on_consumed(self, consumed: Consumed) -> None:
+        """Remove the part that a consumer has. When all are consumed, the message is done."""
+        # A confirmation may arrive after the message has become a dead letter.
+        for table in ("message", "dead"):
+            stored: StoredMessage | None = self.store.get(f"{table}/{consumed.gid}", StoredMessage)
+            if stored is None:
+                continue
+            stored.payloads = [payload for payload in stored.payloads if self.consumer_of(payload) != consumed.src]
+            if stored.payloads:
+                self.store.put(f"{table}/{consumed.gid}", stored)  # Needs no sync: a crash only repeats a delivery.
+            else:
+                await self.forget(consumed.gid)
+
+    async def forget(self, gid: str) -> None:
+        """Delete a message, and save that it is done."""
+        if all(self.store.get(f"{table}/{gid}", StoredMessage) is None for table in ("message", "dead")):
+            return
+        self.store.delete(f"message/{gid}")
+        self.store.delete(f"dead/{gid}")
+        self.store.put(f"over/{gid}", value=True)
+        self.emit(MessageDone(message=gid), durable=True)
+        await self.store.sync("over")
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class MessageTransactionOptions(AccountOptions, frozen=True):
+    """The accounts, the broker, and the timeouts of the protocol."""
+
+    broker: Literal["embedded", "redis"] = "embedded"
+    """"embedded", or a real "redis" server."""
+    broker_sync: BrokerSync = "default"
+    """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
+    confirms them ("always").
+    """
+
+    limit: int = 0
+    """Highest balance of an account. A message that would exceed it becomes a dead letter. 0 means no limit."""
+    half_timeout: Timeout = 0.1
+    """How long a producer waits for the broker."""
+    check_after: Timeout = 0.15
+    """Time until the broker asks for the outcome of a transaction, and asks again."""
+    retry: Timeout = 0.1
+    """Time until an unconsumed message is delivered again."""
+    max_deliveries: int = 16
+    """Failed deliveries after which a message becomes a dead letter."""
+    forward_timeout: Timeout = 0.3
+    """How long a node waits for the answer to a request that it forwards."""
+    lock_timeout: Timeout = 1.0
+    """How long a transaction waits for a locked row."""
+
+
+def place_roles(nodes: list[str]) -> Placement:
+    """Return the first node as the broker, the others as resource managers; one node alone is both."""
+    return {"broker": nodes[:1], "resource-manager": nodes[1:] or nodes}
+
+
+MESSAGE_TRANSACTION = Pattern(
+    name="message-transaction",
+    summary="A broker hides a message until its transaction has committed, and asks for the outcome if none arrives",
+    roles={"broker": Broker, "resource-manager": ResourceManager},
+    workloads=("bank", "order"),
+    checks=(
+        "atomic-commit",
+        "single-effect",
+        "conservation",
+        "no-overdraft",
+        "acks-settled",
+        "nothing-left",
+        "monotone-states",
+        "local-conservation",
+        "refusals-justified",
+    ),
+    options=MessageTransactionOptions,
+    placement=place_roles,
+    grace=2.0,
+    broken=Variants("chaosctl.patterns.transactions.message_transaction_broken:BROKEN"),
+    states={
+        "decided commit": ("committed",),
+        "decided abort": ("aborted",),
+        "committed": (),
+        "aborted": (),
+        "message_stored": ("message_stored", "dead_lettered", "message_done"),  # A dead letter may be delivered again.
+        "dead_lettered": ("message_stored", "dead_lettered", "message_done"),
+        "message_done": (),
+    },
+    sometimes=("committed", "aborted", "checked", "message_done"),
+    database_role="resource-manager",
+    broker_role="broker",
+    serving_role="resource-manager",
+)

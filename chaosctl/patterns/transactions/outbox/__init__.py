@@ -1,0 +1,53 @@
+"""Transactional outbox: a transfer and the message about it are saved in one local transaction.
+
+A node takes the money from its own account and puts a message into a table of the same database, the outbox. Both are
+saved, or neither. A relay reads the table and sends each message until the receiver confirms it. So a message can come
+twice, and the receiver keeps a second table, the inbox, with every message that it has processed. It changes its
+accounts and writes this row in one local transaction too. No node waits with locked rows. The price: between the two
+transactions the money is on no account, and every audit can see this.
+
+A transfer has two steps. An order has three: the payment, the stock, the sale. Each receiver puts a message for the
+next step into its own outbox. If a receiver refuses a step, for example because of `limit`, a message that undoes the
+earlier steps goes back the same way. So "ok" to a client means that the request will be carried out or undone.
+
+D. Pritchett, "BASE: an ACID alternative" (2008), sections "A local message queue" and "Idempotence". Messages may be
+lost, late, doubled or out of order, and a node comes back from a crash with what it synced. A transfer is complete in
+the end, whatever happens. Reconciliation finds and repairs what a disk or a person has lost nevertheless.
+
+Start with resource_manager.py, which has the three transactions and the relay.
+"""
+
+from chaosctl.node.pattern import Pattern, Variants
+from chaosctl.patterns.transactions.outbox.options import OutboxOptions
+from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
+
+OUTBOX = Pattern(
+    name="outbox",
+    summary="A local message table: the transfer and its message are saved in one local transaction",
+    roles={"resource-manager": ResourceManager},
+    workloads=("bank", "order"),
+    checks=(
+        "eventual-atomicity",
+        "acks-settled",
+        "nothing-left",
+        "single-effect",
+        "conservation",
+        "no-overdraft",
+        "reconciles-exactly",
+        "monotone-states",
+        "local-conservation",
+        "refusals-justified",
+    ),
+    options=OutboxOptions,
+    database_role="resource-manager",
+    grace=2.0,
+    broken=Variants("chaosctl.patterns.transactions.outbox.broken:BROKEN"),
+    states={
+        "decided commit": ("committed", "committed back"),
+        "decided abort": (),
+        "committed": ("committed back",),
+        "refused": (),
+        "committed back": (),
+    },
+    sometimes=("committed", "message_done", "parked", "reconciled"),
+)

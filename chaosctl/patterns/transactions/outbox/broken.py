@@ -1,0 +1,55 @@
+"""Broken variants: common bugs with a local message table; each overrides one step of its role."""
+
+from chaosctl.node.role import Role, Transaction
+from chaosctl.patterns.transactions.accounts import MessageDone
+from chaosctl.patterns.transactions.outbox.messages import Deliver, OutboxMessage
+from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
+
+
+class SendsBeforeCommit(ResourceManager):
+    """Sends the message before the transfer is on disk. After a crash, only one of them exists."""
+
+    violates = "eventual-atomicity"
+
+    async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (the bug)
+        """Send the message at once, instead of saving it in the transaction."""
+        await self.broker.publish(message.receiver(self.holders), Deliver(message=message), message.gid)
+
+
+class IgnoresInbox(ResourceManager):
+    """Does not remember processed messages. A repeated message is applied again."""
+
+    violates = "single-effect"
+
+    async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:  # noqa: ARG002 (the bug)
+        return False
+
+
+class MarksFirst(ResourceManager):
+    """Marks a message as sent before it sends it. If the message is lost, it is not repeated."""
+
+    violates = "eventual-atomicity"
+
+    async def relay_one(self, message: OutboxMessage) -> None:
+        """Mark the message, then send it once."""
+        async with self.database.transaction("mark") as transaction:
+            await transaction.delete(f"outbox/{message.gid}")
+            self.emit(MessageDone(message=message.gid), durable=True)
+        await self.broker.publish(message.receiver(self.holders), Deliver(message=message), message.gid)
+
+
+class KeepsTheMoney(ResourceManager):
+    """Refuses a transfer without telling the sender. The money is lost."""
+
+    violates = "eventual-atomicity"
+
+    async def compensate(self, transaction: Transaction, message: OutboxMessage) -> None:
+        """Send nothing."""
+
+
+BROKEN: dict[str, type[Role]] = {
+    "send-before-commit": SendsBeforeCommit,
+    "no-dedup": IgnoresInbox,
+    "mark-first": MarksFirst,
+    "no-compensation": KeepsTheMoney,
+}

@@ -1,0 +1,214 @@
+"""The table rows, messages and events of the pattern `outbox`. Clients' messages are in accounts.py.
+
+A *step* is the part of a request that one node applies to its accounts. A *gid* is the global ID of the request.
+"""
+
+from enum import StrEnum
+
+import msgspec
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Message
+from chaosctl.node.tables import Changes, Cursor
+from chaosctl.patterns.transactions.accounts import Effects, holder_of, negate
+
+
+class StepOutcome(StrEnum):
+    """What the receiver of a message did with its step."""
+
+    CREDITED = "credited"
+    REFUSED = "refused"
+
+
+class DiscrepancyKind(StrEnum):
+    """How the sent messages of one node can differ from the inbox of another."""
+
+    MISSING = "missing"
+    """The receiver has lost the message."""
+    MISSING_SOURCE = "missing-source"
+    """The sender has lost the message, and with it the withdrawal."""
+    DUPLICATE = "duplicate"
+    """The receiver added the money twice."""
+    AMOUNT = "amount"
+    """The receiver added another amount."""
+
+
+# Rows of the tables.
+
+
+class Answer(msgspec.Struct, frozen=True):
+    """Why a request was refused, in words and as the cause of the abort. Both are empty if it was accepted.
+
+    It is saved in the table `done/`, so that a duplicate of the request gets the same answer.
+    """
+
+    why: str = ""
+    cause: str = ""
+
+
+class OutboxMessage(msgspec.Struct):
+    """A row of the outbox: carry out the first of the `steps`, and send the others on.
+
+    Suppose that a request has the steps A, B and C on three nodes, and -A is the change that undoes A:
+
+        after A             steps [B, C]     undo [-A]
+        after B             steps [C]        undo [-B, -A]
+        if C is refused     steps [-B, -A]   undo []
+
+    A message with an empty `undo` is itself undoing steps, and its receiver must not refuse it.
+
+    `tries`: how often it was sent without a confirmation. `again`: how often reconciliation sent it anew, because the
+    receiver had lost it.
+    """
+
+    gid: str
+    steps: list[Effects]
+    undo: list[Effects] = msgspec.field(default_factory=list)
+    tries: int = 0
+    again: int = 0
+
+    def delivery_name(self) -> str:
+        """Return the name under which the message is published, and under which its effects are reported.
+
+        A message that reconciliation sends again gets a new name, such as "c1-7/again1". Otherwise a broker could drop
+        it as a duplicate, and the checks would see one message take effect twice.
+        """
+        return f"{self.gid}/again{self.again}" if self.again else self.gid
+
+    def receiver(self, holders: tuple[str, ...]) -> str:
+        """Return the node that carries out the first step."""
+        return holder_of(next(iter(self.steps[0])), holders)
+
+    def for_next_step(self) -> "OutboxMessage":
+        """Return the message for the next steps, with what undoes the first one too.
+
+        A message that is undoing steps has an empty `undo`, and so has its successor.
+        """
+        undo = [negate(self.steps[0]), *self.undo] if self.undo else []
+        return OutboxMessage(self.gid, self.steps[1:], undo)
+
+
+class Receipt(msgspec.Struct):
+    """A row of the inbox: a message, its outcome, and what it changed on which account."""
+
+    sender: str
+    message: OutboxMessage = msgspec.field(name="note")
+    outcome: StepOutcome
+    effects: Effects
+
+    def contradicts(self, message: OutboxMessage) -> bool:
+        """Return whether the receiver changed its accounts otherwise than the sender's message says."""
+        return self.outcome == StepOutcome.CREDITED and self.effects != message.steps[0]
+
+
+# Messages between nodes.
+
+
+class Forward(Message):
+    """A client's transfer or order, for the node that has the first step."""
+
+    gid: str
+    steps: list[Effects]
+
+    caption = "forward"
+
+
+class Taken(Message):
+    """The request that you forwarded is accepted, and on disk."""
+
+
+class Deliver(Message):
+    """A message from the outbox. It is repeated until it is confirmed."""
+
+    message: OutboxMessage = msgspec.field(name="note")
+
+    caption = "deliver"
+
+
+class Delivered(Message):
+    """The message is processed, and in the inbox on disk."""
+
+    gid: str
+
+
+class Statement(Message):
+    """Reconciliation: ask which messages have arrived from this node.
+
+    `since` is the cursor of the last answer, which marks how far the asking node has read. None asks for all receipts.
+    """
+
+    since: Cursor | None = None
+
+    is_periodic = True
+
+
+class StatementOk(Message):
+    """The changes among the receipts for the messages of the asking node, by gid."""
+
+    receipts: Changes[Receipt]
+
+    is_periodic = True
+
+
+class Correct(Message):
+    """Reconciliation: these are the right effects of this message."""
+
+    gid: str
+    effects: Effects
+
+
+# Events, beside those that all transactions report (accounts.py).
+
+
+class StepRefused(Event, tag="refused"):
+    """A receiver refused its step. What came before it is undone."""
+
+    gid: str
+    cause: str
+
+    caption = "refuses, cause {cause}"
+
+
+class Parked(Event):
+    """A message was sent too often, and waits for reconciliation.
+
+    To park a message is to move it from the table `outbox/` to `parked/`, where the relay no longer sends it.
+    """
+
+    message: str
+    tries: int
+
+    caption = "parks the message after {tries} tries"
+
+
+class Reconciled(Event):
+    """Reconciliation found that these parked messages had not arrived."""
+
+    missing: list[str]
+
+
+class Discrepancy(Event):
+    """Reconciliation found a difference between two nodes."""
+
+    gid: str
+    kind: DiscrepancyKind
+
+    caption = "finds a discrepancy, {kind}"
+
+
+class Repaired(Event):
+    """Reconciliation repaired a difference."""
+
+    gid: str
+    kind: DiscrepancyKind
+
+    caption = "repairs it"
+
+
+class Damaged(Event):
+    """An operator damaged a row, to test reconciliation."""
+
+    gid: str
+    kind: DiscrepancyKind
+
+    caption = "a row is damaged, {kind}"

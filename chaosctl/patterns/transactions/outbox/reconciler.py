@@ -1,0 +1,277 @@
+"""Reconciliation: a sender compares its sent messages with the receiver's inbox, and repairs the differences.
+
+The outbox survives crashes and lost messages, but not a disk or a person that loses committed rows. So every node
+looks for such losses periodically:
+
+- If the receiver has lost a message, the sender sends it again.
+- If the sender has lost a message, it takes the money again.
+- If the receiver added the money twice, or another amount, the sender tells it to correct the balance.
+
+Both tables only grow. So the sender keeps a copy of each in memory, and compares only the rows that the databases
+report as changed. After a restart, which may have lost rows, a database reports its whole table.
+
+A *receipt* is the row that a receiver puts into its inbox for a message, and a *gid* is the ID that both share. A
+*parked* message is one that the relay gave up after too many attempts. Reconciliation also sends those again, unless
+the receiver turns out to have them.
+"""
+
+from contextlib import suppress
+from typing import Generic
+
+from msgspec.structs import replace
+
+from chaosctl.node.messages import RpcError
+from chaosctl.node.role import LockTimeout, Role, Transaction
+from chaosctl.node.tables import Changes, Cursor, Row
+from chaosctl.patterns.elections.clock import ForwardClock
+from chaosctl.patterns.transactions import accounts
+from chaosctl.patterns.transactions.accounts import Effects, MessageDone, MessageStored, negate
+from chaosctl.patterns.transactions.outbox.messages import (
+    Answer,
+    Correct,
+    Delivered,
+    Discrepancy,
+    DiscrepancyKind,
+    OutboxMessage,
+    Receipt,
+    Reconciled,
+    Repaired,
+    Statement,
+    StatementOk,
+)
+from chaosctl.patterns.transactions.outbox.options import OutboxOptions
+
+MESSAGE_TABLES = ("outbox", "parked", "sent")
+"""The tables of its sender that a message can be in."""
+
+
+class TableCopy(Generic[Row]):
+    """The rows of a table by gid, as they were at `cursor`, which marks how far the table's changes were read."""
+
+    def __init__(self) -> None:
+        self.rows: dict[str, Row] = {}
+        self.cursor: Cursor | None = None
+
+    def update(self, changes: Changes[Row]) -> set[str]:
+        """Apply changes, and return the gids that they concern."""
+        deleted = list(self.rows) if changes.is_whole_table else changes.deleted
+        for gid in deleted:
+            self.rows.pop(gid, None)
+        self.rows |= changes.rows
+        self.cursor = changes.cursor
+        return {*deleted, *changes.rows}
+
+
+class Ledger:
+    """The messages sent to one peer, and its receipts. `unmatched`: the gids for which the two may differ."""
+
+    def __init__(self, peer: str) -> None:
+        self.peer = peer
+        self.sent = TableCopy[OutboxMessage]()
+        self.receipts = TableCopy[Receipt]()
+        self.unmatched: set[str] = set()
+
+    def unmatched_messages(self) -> list[OutboxMessage]:
+        """Return the sent messages that must be compared with their receipts."""
+        return [self.sent.rows[gid] for gid in sorted(self.unmatched) if gid in self.sent.rows]
+
+    def is_matched(self, gid: str) -> bool:
+        """Return whether both nodes have the same record of a message, or neither has one."""
+        message = self.sent.rows.get(gid)
+        receipt = self.receipts.rows.get(gid)
+        if message is None or receipt is None:
+            return message is None and receipt is None
+        return not receipt.contradicts(message)
+
+
+class Reconciler:
+    """Finds and repairs differences between this node and the others.
+
+    Each repair is one local transaction, which checks again before it changes anything. So neither a crash, nor a
+    second reconciliation, nor a late message can repair anything twice.
+    """
+
+    def __init__(self, role: Role[OutboxOptions]) -> None:
+        self.role = role
+        self.database = role.database
+        self.options = role.options
+        self.holders = role.placement["resource-manager"]
+        self.clock = ForwardClock(role)
+        self.missing_since: dict[str, float] = {}  # When a receipt was first found missing, by gid.
+        self.ledgers = [Ledger(peer) for peer in self.holders if peer != role.node_id]
+        self.is_running = False
+
+    async def run_forever(self) -> None:
+        """Reconcile from time to time."""
+        while True:
+            await self.role.sleep(self.options.reconcile)
+            await self.run()
+
+    async def run(self) -> None:
+        """Compare with each other node, and repair."""
+        while self.is_running:  # An operator can start a second run, which would update the ledgers out of order.
+            await self.role.sleep(self.options.poll)
+        self.is_running = True
+        try:
+            for ledger in self.ledgers:
+                with suppress(RpcError, LockTimeout):  # The next run tries again.
+                    await self.compare(ledger)
+        finally:
+            self.is_running = False
+
+    async def compare(self, ledger: Ledger) -> None:
+        """Compare with one node.
+
+        Both nodes keep working meanwhile, so the order of the reads matters. The sent messages are read before the
+        peer's inbox. Otherwise a message that was delivered between the two reads would look lost.
+
+        For the opposite case, a receipt without a message, the tables here are read again after the inbox. A message is
+        saved before it is sent, so the message of every receipt must be here by then.
+        """
+        parked = await self.parked_for(ledger.peer)
+        await self.read_sent(ledger)
+        await self.read_receipts(ledger)
+
+        await self.settle_parked(parked, ledger.receipts.rows)
+        for message in ledger.unmatched_messages():
+            await self.check_receipt(ledger, message)
+        for gid in await self.receipts_without_message(ledger):
+            await self.look_for_source(gid, ledger.receipts.rows[gid])
+        ledger.unmatched = {gid for gid in ledger.unmatched if not ledger.is_matched(gid)}
+
+    async def parked_for(self, peer: str) -> dict[str, OutboxMessage]:
+        """Return the parked messages for a peer, by gid."""
+        async with self.database.transaction("statement") as transaction:
+            rows = await transaction.scan("parked/", OutboxMessage)
+        return {message.gid: message for message in rows.values() if message.receiver(self.holders) == peer}
+
+    async def read_sent(self, ledger: Ledger) -> None:
+        """Update the ledger from the sent messages here."""
+        async with self.database.transaction("statement") as transaction:
+            changes = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
+        rows = {gid: row for gid, row in changes.rows.items() if row.receiver(self.holders) == ledger.peer}
+        ledger.unmatched |= ledger.sent.update(replace(changes, rows=rows))
+
+    async def read_receipts(self, ledger: Ledger) -> None:
+        """Update the ledger from the inbox of its peer; raises RpcError if the peer does not answer."""
+        request = Statement(since=ledger.receipts.cursor)
+        statement = await self.role.rpc(ledger.peer, request, self.options.forward_timeout, StatementOk)
+        ledger.unmatched |= ledger.receipts.update(statement.receipts)
+
+    async def check_receipt(self, ledger: Ledger, message: OutboxMessage) -> None:
+        """Send a message again if its receipt is missing, or have the peer correct a wrong one."""
+        receipt = ledger.receipts.rows.get(message.gid)
+        if receipt is None:
+            if not self.is_in_transit(message.gid):
+                await self.send_again(message)
+        elif receipt.contradicts(message):
+            self.report_discrepancy(message.gid, classify_wrong_effects(receipt.effects, message.steps[0]))
+            correct = Correct(gid=message.gid, effects=message.steps[0])
+            await self.role.rpc(ledger.peer, correct, self.options.forward_timeout, Delivered)
+
+    def is_in_transit(self, gid: str) -> bool:
+        """Return whether a message that the receiver lacks may still be in a broker.
+
+        A message counts as sent once a broker has confirmed it, and the receiver may get it later. So the first call
+        notes when the receipt was found missing, and the message counts as lost `in_transit` seconds after that.
+        Without a real broker, only the receiver confirms a message, so a missing receipt is lost for certain.
+        """
+        if self.options.broker == "embedded":
+            return False
+        now = self.clock.now()
+        return now < self.missing_since.setdefault(gid, now) + self.options.in_transit
+
+    async def receipts_without_message(self, ledger: Ledger) -> list[str]:
+        """Return the gids of receipts whose message is in no table here.
+
+        The tables are read in the order in which a message moves through them: outbox, parked, sent. So a message that
+        moves on between two reads is found in the later table. `look_for_source` checks each result again with locks.
+        """
+        async with self.database.transaction("statement") as transaction:
+            unsent = await transaction.scan("outbox/", OutboxMessage)
+            unsent |= await transaction.scan("parked/", OutboxMessage)
+            newly_sent = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
+        known = {message.gid for message in unsent.values()} | newly_sent.rows.keys()
+        suspects = sorted(ledger.unmatched - known)
+        return [gid for gid in suspects if gid in ledger.receipts.rows and gid not in ledger.sent.rows]
+
+    async def settle_parked(self, parked: dict[str, OutboxMessage], receipts: dict[str, Receipt]) -> None:
+        """Send parked messages again, unless they have arrived after all."""
+        missing = [gid for gid in parked if gid not in receipts]
+        if missing:
+            self.role.emit(Reconciled(missing=missing))
+        for gid, message in parked.items():
+            async with self.database.transaction("unpark") as transaction:
+                if await transaction.get(f"parked/{gid}", OutboxMessage) is None:
+                    continue
+                await transaction.delete(f"parked/{gid}")
+                message.tries = 0
+                if gid in receipts:
+                    await transaction.put(f"sent/{gid}", message)
+                    self.role.emit(MessageDone(message=gid), durable=True)
+                else:
+                    await self.put_back(transaction, message)
+
+    async def put_back(self, transaction: Transaction, message: OutboxMessage) -> None:
+        """Put a message into the outbox again."""
+        await transaction.put(f"outbox/{message.gid}", message)
+        self.role.emit(MessageStored(message=message.gid), durable=True)
+
+    async def send_again(self, message: OutboxMessage) -> None:
+        """Send a message again that the receiver has lost."""
+        self.report_discrepancy(message.gid, DiscrepancyKind.MISSING)
+        async with self.database.transaction("repair") as transaction:
+            if await transaction.get(f"sent/{message.gid}", OutboxMessage) is None:
+                return
+            await transaction.delete(f"sent/{message.gid}")
+            self.missing_since.pop(message.gid, None)
+            await self.put_back(transaction, replace(message, tries=0, again=message.again + 1))
+            self.role.emit(Repaired(gid=message.gid, kind=DiscrepancyKind.MISSING), durable=True)
+
+    async def look_for_source(self, gid: str, receipt: Receipt) -> None:
+        """Look for a receipt's message again, with its rows locked. If there is none, take the money.
+
+        This node has then lost the transaction that withdrew the money and saved the message. The receipt contains the
+        message, and its `undo[0]` reverses that withdrawal, so the negation repeats it. This is right even if the
+        receiver refused the message, because the receiver has then sent the money back in another one.
+        """
+        async with self.database.transaction("repair") as transaction:
+            for table in MESSAGE_TABLES:
+                if await transaction.get(f"{table}/{gid}", OutboxMessage) is not None:
+                    return
+            self.report_discrepancy(gid, DiscrepancyKind.MISSING_SOURCE)
+            undo = receipt.message.undo
+            effects = negate(undo[0]) if undo else {}
+            await accounts.apply_effects(transaction, effects)  # With too little money, a later run tries again.
+            await transaction.put(f"sent/{gid}", receipt.message)
+            await transaction.put(f"done/{gid}", Answer())
+            self.record_repair(gid, DiscrepancyKind.MISSING_SOURCE, effects)
+
+    async def correct(self, correct: Correct) -> None:
+        """Change the balances by the difference between the recorded and the right effects."""
+        async with self.database.transaction("correct") as transaction:
+            receipt: Receipt | None = await transaction.get(f"inbox/{correct.gid}", Receipt)
+            if receipt is None or receipt.effects == correct.effects:
+                return
+            kind = classify_wrong_effects(receipt.effects, correct.effects)
+            change = {account: amount - receipt.effects.get(account, 0) for account, amount in correct.effects.items()}
+            await accounts.apply_effects(transaction, change)
+            receipt.effects = correct.effects
+            await transaction.put(f"inbox/{correct.gid}", receipt)
+            self.record_repair(correct.gid, kind, change)
+
+    def report_discrepancy(self, gid: str, kind: DiscrepancyKind) -> None:
+        """Record a difference, each time that it is found."""
+        self.role.emit(Discrepancy(gid=gid, kind=kind))
+
+    def record_repair(self, gid: str, kind: DiscrepancyKind, effects: Effects) -> None:
+        """Record the repair that this transaction makes, and its changes."""
+        self.role.emit(Repaired(gid=gid, kind=kind), durable=True)
+        if effects:
+            accounts.record_effects(self.role, f"{gid}/{kind}", effects)
+
+
+def classify_wrong_effects(recorded: Effects, expected: Effects) -> DiscrepancyKind:
+    """Return how the effects in a receipt differ from those in its message."""
+    doubled = {account: 2 * amount for account, amount in expected.items()}
+    return DiscrepancyKind.DUPLICATE if recorded == doubled else DiscrepancyKind.AMOUNT

@@ -1,0 +1,374 @@
+"""Saga: a transfer in steps that commit one after the other, each with a compensation that undoes it.
+
+Every step changes the accounts of one node, in a local transaction that commits at once. An orchestrator asks for one
+step after the other. If one fails, it asks for the compensations of the earlier steps, in reverse order. No row stays
+locked between the steps, and nothing is reserved. The price: other clients see, and can spend, what a step has done
+before its saga ends, and a compensation may undo it again.
+
+The orchestrator saves the steps before the first one begins. After a crash, it continues forward, because a step that
+comes twice has one effect; or backward, if a step has failed before. Each participant keeps a fence, a row per saga
+that says whether its step was executed, refused or compensated. So a compensation without its step has no effect, and a
+step that comes after its compensation is refused.
+
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`.
+
+H. Garcia-Molina, K. Salem, "Sagas" (1987), sections 2, 4 and 5, called "the paper" here. Messages may be lost, late,
+doubled or out of order, and a node comes back from a crash with what it synced. In the end, all steps of a saga are
+executed, or none has an effect.
+"""
+
+from enum import StrEnum
+
+import msgspec
+
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
+from chaosctl.node.requests import claim_request
+from chaosctl.node.role import Role, Transaction
+from chaosctl.patterns.transactions import accounts
+from chaosctl.patterns.transactions.accounts import (
+    Absorbed,
+    AcceptedTransfer,
+    AccountOptions,
+    Audit,
+    AuditOk,
+    Began,
+    Cause,
+    Decided,
+    Effects,
+    EmptyRollback,
+    Ended,
+    Order,
+    Outcome,
+    Transfer,
+    cause_of,
+)
+
+# Messages. Clients' messages are in accounts.py.
+
+
+class Execute(Message):
+    """Execute this step, and commit it at once."""
+
+    gid: str
+    effects: Effects
+
+    caption = "execute {effects}"
+
+
+class Compensate(Message):
+    """Undo your step, if it was executed, and refuse it if it comes later."""
+
+    gid: str
+
+
+class Done(Message):
+    """The step or the compensation is on disk here."""
+
+
+# The orchestrator (the paper's saga execution component).
+
+
+class Step(msgspec.Struct):
+    """What one participant does."""
+
+    participant: str
+    effects: Effects
+
+
+class Saga(msgspec.Struct):
+    """The steps, as they are on disk. `undo`: how many of them must be compensated, 0 while none has failed."""
+
+    steps: list[Step]
+    undo: int = 0
+
+    @property
+    def participants(self) -> list[str]:
+        """The nodes of the steps, in order."""
+        return [step.participant for step in self.steps]
+
+
+class Orchestrator(Role["SagaOptions"]):
+    """Leads each saga to its end. On disk: every saga, from before its first step until its end."""
+
+    async def start(self) -> None:
+        """Continue every saga on disk."""
+        for key, saga in self.store.scan("log/", Saga).items():
+            self.spawn(self.resume, key.removeprefix("log/"), saga)
+
+    async def resume(self, gid: str, saga: Saga) -> None:
+        """Continue a saga after a crash: forward if no step has failed, else backward.
+
+        The log does not say how far the saga had come, so all steps are sent again. None of them may be given up.
+        Giving up step 1 would compensate only step 1, although step 2 may have been executed before the crash.
+        """
+        if not saga.undo:
+            error = await self.execute_steps(gid, saga, may_give_up=False)
+            if error is None:
+                return
+        await self.compensate_steps(gid, saga)
+
+    async def on_transfer(self, transfer: Transfer) -> None:
+        """Move money between two accounts."""
+        await self.carry_out(transfer)
+
+    async def on_order(self, order: Order) -> None:
+        """Sell one unit of an item: the payment, then the stock, then the sale."""
+        await self.carry_out(order)
+
+    async def carry_out(self, request: Transfer | Order) -> None:
+        """Save the saga, execute it, and tell the client the outcome."""
+        legs = accounts.legs_of(request, self.options)
+        if not claim_request(self.store, request):
+            return  # The network doubled the request.
+        gid = accounts.gid_of(request)
+        saga = self.plan(legs)
+        self.store.put(f"log/{gid}", saga)
+        self.emit(Began(gid=gid, participants=saga.participants))
+        await self.store.sync("begin")  # Before any step: a crash must not forget who has executed one.
+
+        error = await self.execute_steps(gid, saga, may_give_up=True)
+        if error is None:
+            await self.reply(request, accounts.success_reply(request))
+        else:
+            await self.reply(request, Error(code=accounts.error_code_of(cause_of(error)), text=error.text))
+            await self.compensate_steps(gid, saga)
+
+    def plan(self, legs: Effects) -> Saga:
+        """Return the steps in their order. The money is taken first, and given last."""
+        steps = accounts.group_by_holder(legs, self.placement["resource-manager"])
+        return Saga([Step(participant, effects) for participant, effects in steps.items()])
+
+    async def execute_steps(self, gid: str, saga: Saga, *, may_give_up: bool) -> RpcError | None:
+        """Execute the steps in order. If one fails, decide to compensate, and return its error.
+
+        A step without an answer may be given up, except the last one. Other clients may have spent what the last step
+        gave, so it could not be compensated. It is repeated until it is answered.
+        """
+        assert not saga.undo, "a saga that compensates executes no more steps"
+        for number, step in enumerate(saga.steps, 1):
+            error = await self.execute(gid, step, may_give_up=may_give_up and number < len(saga.steps))
+            if error is not None:
+                await self.decide_to_compensate(gid, saga, number, cause_of(error))
+                return error
+
+        self.store.delete(f"log/{gid}")
+        self.emit(Decided(gid=gid, decision=Outcome.COMMIT, participants=saga.participants), durable=True)
+        legs = {account: change for step in saga.steps for account, change in step.effects.items()}
+        self.emit(AcceptedTransfer(gid=gid, legs=legs), durable=True)
+        await self.store.sync("end")
+        return None
+
+    async def execute(self, gid: str, step: Step, *, may_give_up: bool) -> RpcError | None:
+        """Ask a participant to execute its step. Return None, or the error if it did not.
+
+        A refusal (ABORT) is final. After any other error, the step is sent again: up to `tries` times in all if
+        `may_give_up`, else without a limit.
+        """
+        tries = 0
+        last_error_code: int = ErrorCode.TIMEOUT
+        while not may_give_up or tries < self.options.tries:
+            tries += 1
+            try:
+                await self.rpc(step.participant, Execute(gid=gid, effects=step.effects), self.options.retry, Done)
+            except RpcError as error:
+                if error.code == ErrorCode.ABORT:
+                    return error
+                last_error_code = error.code
+                await self.sleep(self.options.retry)
+            else:
+                return None
+        return RpcError(last_error_code, f"{step.participant} did not answer {tries} times")
+
+    async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
+        """Decide to compensate, also the failed step, which may have been executed. This is on disk first."""
+        saga.undo = failed_step
+        self.store.put(f"log/{gid}", saga)
+        self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=[], cause=cause), durable=True)
+        await self.store.sync("decision")
+
+    async def compensate_steps(self, gid: str, saga: Saga) -> None:
+        """Compensate in reverse order, and repeat each compensation until it is answered."""
+        for step in reversed(saga.steps[: saga.undo]):
+            while not await self.try_to_compensate(gid, step):
+                await self.sleep(self.options.retry)
+        self.store.delete(f"log/{gid}")  # Needs no sync: after a crash, the compensations are repeated.
+        self.emit(Ended(gid=gid))
+
+    async def try_to_compensate(self, gid: str, step: Step) -> bool:
+        """Ask a participant once to undo its step, and return whether it confirmed this."""
+        try:
+            await self.rpc(step.participant, Compensate(gid=gid), self.options.retry, Done)
+        except RpcError:
+            return False
+        return True
+
+
+# The participant.
+
+
+class Fence(StrEnum):
+    """What has become of a saga's step at its participant."""
+
+    EXECUTED = "executed"
+    REFUSED = "refused"
+    COMPENSATED = "compensated"
+
+
+class ResourceManager(Role["SagaOptions"]):
+    """Holds accounts, and executes and compensates steps.
+
+    Rows: `account/`, and `fence/` and `effects/` with the saga's gid.
+    """
+
+    async def start(self) -> None:
+        """Open the accounts at the first start."""
+        await accounts.open_accounts(self)
+
+    async def on_execute(self, request: Execute) -> None:
+        """Execute a step once. If it is refused, this is final, and saved too."""
+        try:
+            await self.carry_out(request)
+        except RpcError as error:
+            if error.code == ErrorCode.ABORT:
+                await self.refuse(request.gid)
+            raise
+        await self.reply(request, Done())
+
+    async def carry_out(self, request: Execute) -> None:
+        """Change the accounts and set the fence, in one local transaction.
+
+        The fence says what happened to this step before:
+
+            none          execute it
+            EXECUTED      a duplicate: succeed, and change nothing
+            REFUSED       a duplicate: refuse it again
+            COMPENSATED   it comes after its compensation: refuse it, because nobody would undo it
+        """
+        async with self.database.transaction("step") as transaction:
+            fence = await self.lock_fence(transaction, request.gid)
+            if fence in (Fence.EXECUTED, Fence.REFUSED):
+                self.emit(Absorbed(gid=request.gid))
+            if fence == Fence.REFUSED or self.is_suspended(fence):
+                raise RpcError(ErrorCode.ABORT, f"{request.gid} was {fence} before")
+            if fence == Fence.EXECUTED:
+                return
+
+            for account, amount in sorted(request.effects.items()):  # The same order for all: no deadlock.
+                balance = await accounts.add_to_balance(transaction, account, amount)
+                if amount > 0 and 0 < self.options.limit < balance:
+                    raise RpcError(ErrorCode.ABORT, f"{account} may not hold {balance}")
+            await transaction.put(f"effects/{request.gid}", request.effects)
+            await transaction.put(f"fence/{request.gid}", Fence.EXECUTED)
+            accounts.record_effects(self, request.gid, request.effects)
+
+    def is_suspended(self, fence: Fence | None) -> bool:
+        """Return whether the step comes after its compensation. Seata calls such a step suspended."""
+        return fence == Fence.COMPENSATED
+
+    async def refuse(self, gid: str) -> None:
+        """Save that the step is refused.
+
+        Otherwise a duplicate could arrive when the account has enough money, and execute a step that the orchestrator
+        was told had failed. This needs a transaction of its own, because the refusal rolled back that of the step.
+        """
+        async with self.database.transaction("refuse") as transaction:
+            if await self.lock_fence(transaction, gid) is None:
+                await transaction.put(f"fence/{gid}", Fence.REFUSED)
+
+    async def on_compensate(self, compensate: Compensate) -> None:
+        """Undo a step once. If the step has not arrived, only set the fence.
+
+        A compensation without its step is called an empty rollback. The step may still be on its way, and the fence
+        makes `carry_out` refuse it.
+        """
+        async with self.database.transaction("compensate") as transaction:
+            fence = await self.lock_fence(transaction, compensate.gid)
+            if self.needs_undo(fence):
+                await self.undo(transaction, compensate.gid)
+            elif fence == Fence.COMPENSATED:
+                self.emit(Absorbed(gid=compensate.gid))
+            if fence is None:
+                self.emit(EmptyRollback(gid=compensate.gid), durable=True)
+            if fence in (None, Fence.EXECUTED):
+                await transaction.put(f"fence/{compensate.gid}", Fence.COMPENSATED)
+        await self.reply(compensate, Done())
+
+    def needs_undo(self, fence: Fence | None) -> bool:
+        """Return whether the step was executed, and not compensated yet."""
+        return fence == Fence.EXECUTED
+
+    async def undo(self, transaction: Transaction, gid: str) -> None:
+        """Change the accounts back, as a transaction of its own: other clients have seen the step."""
+        effects: Effects = await transaction.get(f"effects/{gid}", Effects, {})
+        reversal = accounts.negate(effects)
+        await accounts.apply_effects(transaction, reversal)
+        accounts.record_effects(self, f"{gid}/back", reversal)
+
+    async def lock_fence(self, transaction: Transaction, gid: str) -> Fence | None:
+        """Return the saga's fence, or None if it is unknown here. The row stays locked until the transaction ends."""
+        fence: Fence | None = await transaction.get(f"fence/{gid}", Fence)
+        return fence
+
+    async def on_audit(self, audit: Audit) -> None:
+        """Tell a client the balances. They include what unfinished sagas have done so far."""
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class SagaOptions(AccountOptions, frozen=True):
+    """The accounts and timeouts of the protocol."""
+
+    limit: int = 0
+    """Highest balance of an account. If a transfer would exceed it, the earlier steps are compensated. 0 means no
+    limit.
+    """
+    retry: Timeout = 0.05
+    """Time until an unanswered step or compensation is sent again."""
+    tries: int = 3
+    """Attempts until a step before the last one is given up. After a crash, there is no maximum."""
+    lock_timeout: Timeout = 0.5
+    """How long a transaction waits for a locked row."""
+
+
+def place_roles(nodes: list[str]) -> Placement:
+    """Return the first node as the orchestrator, the others as resource managers; one node alone is both."""
+    return {"orchestrator": nodes[:1], "resource-manager": nodes[1:] or nodes}
+
+
+SAGA = Pattern(
+    name="saga",
+    summary="Steps that commit one by one. If one fails, the earlier ones are compensated",
+    roles={"orchestrator": Orchestrator, "resource-manager": ResourceManager},
+    workloads=("bank", "order"),
+    checks=(
+        "eventual-atomicity",
+        "acks-settled",
+        "single-effect",
+        "conservation",
+        "no-overdraft",
+        "monotone-states",
+        "local-conservation",
+        "refusals-justified",
+    ),
+    options=SagaOptions,
+    placement=place_roles,
+    grace=1.5,
+    settle=0.3,
+    broken=Variants("chaosctl.patterns.transactions.saga_broken:BROKEN"),
+    states={
+        "began": ("began", "decided commit", "decided abort", "ended"),  # Twice if a crash forgot the first.
+        "decided commit": (),
+        "decided abort": ("ended",),
+        "ended": ("ended",),  # Not synced: after a crash it ends again.
+        "committed": ("committed back",),
+        "committed back": (),
+        "empty_rollback": (),
+    },
+    sometimes=("committed", "empty_rollback"),
+    database_role="resource-manager",
+    serving_role="orchestrator",
+)

@@ -1,0 +1,51 @@
+"""Broken variants: common bugs in sagas; each overrides one step of one role."""
+
+from chaosctl.node.role import Role
+from chaosctl.patterns.transactions.accounts import Cause
+from chaosctl.patterns.transactions.saga import Fence, Orchestrator, ResourceManager, Saga
+
+
+class SkipsUnansweredStep(Orchestrator):
+    """Does not compensate a step without an answer, although the step may have happened."""
+
+    violates = "eventual-atomicity"
+
+    async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
+        """Compensate only the steps before the failed one."""
+        await super().decide_to_compensate(gid, saga, failed_step - 1, cause)
+
+
+class ActsAfterCompensation(ResourceManager):
+    """Accepts a step after its compensation. The step is never undone."""
+
+    violates = "eventual-atomicity"
+
+    def is_suspended(self, fence: Fence | None) -> bool:  # noqa: ARG002 (the bug)
+        return False
+
+
+class CompensatesTwice(ResourceManager):
+    """Applies a compensation each time that it arrives."""
+
+    violates = "single-effect"
+
+    def needs_undo(self, fence: Fence | None) -> bool:
+        """Return True also for a compensated step."""
+        return fence in (Fence.EXECUTED, Fence.COMPENSATED)
+
+
+class BeginsInMemory(Orchestrator):
+    """Keeps running sagas only in memory. After a crash, they stay half done."""
+
+    violates = "eventual-atomicity"
+
+    async def resume(self, gid: str, saga: Saga) -> None:
+        """Do nothing."""
+
+
+BROKEN: dict[str, type[Role]] = {
+    "spares-the-unanswered": SkipsUnansweredStep,
+    "no-suspension": ActsAfterCompensation,
+    "no-idempotence": CompensatesTwice,
+    "unlogged-begin": BeginsInMemory,
+}

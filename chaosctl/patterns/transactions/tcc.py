@@ -1,0 +1,417 @@
+"""Try, Confirm, Cancel: a transaction reserves what it needs on several nodes, then takes all of it or none.
+
+First, every participant tries: it checks the request and reserves the money or the goods. This is a local transaction
+that commits at once. So no row stays locked between the phases, and others can use what is not reserved. If all have
+reserved, the transaction manager decides to confirm, and the participants turn reservations into changes. Else it
+decides to cancel, and they release them. Neither may be refused, so the manager repeats the decision until every
+participant has carried it out.
+
+Messages may be late or come twice. So each participant keeps a fence, a row per transaction that says how far it is
+there. The fence solves three problems. A step that comes twice must have one effect (idempotence). A Cancel may come
+without its Try, and must release nothing (empty rollback). A Try may come after its Cancel, and must reserve nothing,
+because nobody would release it (suspension).
+
+A fence moves in one of three ways:
+
+    none --Try--> TRIED --Confirm--> CONFIRMED
+    none --Try--> TRIED --Cancel---> CANCELLED
+    none --Cancel------------------> CANCELLED   (an empty rollback)
+
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`.
+
+P. Helland, "Life beyond Distributed Transactions" (2007), section 5, for tentative operations; G. Pardon, C. Pautasso,
+"Atomic Distributed Transactions: a RESTful Design" (2014), for the protocol; Seata's tcc_fence_log and DTM's barrier
+for the fence. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
+synced. Transactions stay atomic whatever happens. The price: while the manager is down, what was reserved stays
+reserved, and participants keep their fences for ever.
+"""
+
+from contextlib import suppress
+from enum import StrEnum
+from typing import Protocol
+
+import msgspec
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
+from chaosctl.node.requests import claim_request
+from chaosctl.node.role import Role, Transaction
+from chaosctl.patterns.transactions import accounts
+from chaosctl.patterns.transactions.accounts import (
+    Aborted,
+    Absorbed,
+    AccountOptions,
+    Audit,
+    AuditOk,
+    Began,
+    BranchCommitted,
+    Cause,
+    Decided,
+    Effects,
+    EmptyRollback,
+    Ended,
+    Order,
+    Outcome,
+    Prepared,
+    Transfer,
+    cause_of,
+)
+
+# Messages. Clients' messages are in accounts.py.
+
+
+class Try(Message, tag="try"):
+    """Reserve what these changes need."""
+
+    gid: str
+    effects: Effects
+
+    caption = "try {effects}"
+
+
+class Confirm(Message):
+    """Carry out the changes that the reservation is for."""
+
+    gid: str
+
+
+class Cancel(Message):
+    """Release the reservation, if there is one, and refuse a Try that comes later."""
+
+    gid: str
+
+
+class Done(Message):
+    """The step is on disk here."""
+
+
+class Frozen(Event):
+    """What a node has reserved on its accounts at the time of an audit."""
+
+    accounts: Effects
+
+
+# The transaction manager.
+
+
+class Phase(StrEnum):
+    """How far the manager has come with a transaction."""
+
+    TRYING = "trying"
+    CONFIRMING = "confirming"
+    CANCELLING = "cancelling"
+
+
+class LogRecord(msgspec.Struct):
+    """What is on disk of a transaction: its state and its participants."""
+
+    state: Phase
+    participants: list[str]
+
+
+class TransactionManager(Role["TccOptions"]):
+    """Asks every participant to try, and decides.
+
+    On disk: every transaction, from before its first Try until all participants have carried out the decision. So a
+    crash leaves no reservation that nobody releases.
+    """
+
+    async def start(self) -> None:
+        """Cancel transactions without a decision, and repeat the decisions of the others.
+
+        These cancellations need no sync. If another crash forgets one, the transaction is TRYING again, and the next
+        start cancels it again.
+        """
+        for key, log in self.store.scan("log/", LogRecord).items():
+            gid = key.removeprefix("log/")
+            if log.state == Phase.TRYING:
+                self.write_log(gid, Phase.CANCELLING, log.participants)
+                cause = Cause.COORDINATOR_RECOVERY
+                self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=log.participants, cause=cause))
+            self.spawn(self.finish, gid)
+
+    async def on_transfer(self, transfer: Transfer) -> None:
+        """Move money between two accounts."""
+        await self.carry_out(transfer)
+
+    async def on_order(self, order: Order) -> None:
+        """Sell one unit of an item: this changes accounts of three services."""
+        await self.carry_out(order)
+
+    async def carry_out(self, request: Transfer | Order) -> None:
+        """Ask one participant after the other to try. Confirm if all have reserved, else cancel."""
+        legs = accounts.legs_of(request, self.options)
+        if not claim_request(self.store, request):
+            return  # The network doubled the request.
+        gid = accounts.gid_of(request)
+        effects = accounts.group_by_holder(legs, self.placement["resource-manager"])
+        participants = sorted(effects)
+
+        self.write_log(gid, Phase.TRYING, participants)
+        self.emit(Began(gid=gid, participants=participants))
+        await self.store.sync("begin")  # Before any Try: a crash must not forget who has reserved.
+
+        try:
+            for participant in participants:
+                await self.rpc(participant, Try(gid=gid, effects=effects[participant]), self.options.try_timeout, Done)
+        except RpcError as refusal:
+            cause = cause_of(refusal)
+            await self.cancel(gid, participants, cause)
+            await self.reply(request, Error(code=accounts.error_code_of(cause), text=refusal.text))
+        else:
+            await self.confirm(gid, participants)
+            await self.reply(request, accounts.success_reply(request))
+        await self.finish(gid)
+
+    def write_log(self, gid: str, state: Phase, participants: list[str]) -> None:
+        """Write the state of a transaction, without a sync."""
+        self.store.put(f"log/{gid}", LogRecord(state, participants))
+
+    async def confirm(self, gid: str, participants: list[str]) -> None:
+        """Decide to confirm. This is on disk before any participant or client hears of it."""
+        self.write_log(gid, Phase.CONFIRMING, participants)
+        self.emit(Decided(gid=gid, decision=Outcome.COMMIT, participants=participants), durable=True)
+        await self.store.sync("decision")
+
+    async def cancel(self, gid: str, participants: list[str], cause: Cause) -> None:
+        """Decide to cancel. This is on disk before the client hears of it.
+
+        All participants get the Cancel, also those that did not answer their Try: it may still arrive, or only its
+        answer was lost.
+        """
+        self.write_log(gid, Phase.CANCELLING, participants)
+        self.emit(Decided(gid=gid, decision=Outcome.ABORT, participants=participants, cause=cause), durable=True)
+        await self.store.sync("decision")
+
+    async def finish(self, gid: str) -> None:
+        """Tell the participants the decision until all have carried it out, then forget the transaction."""
+        log: LogRecord = self.store.get(f"log/{gid}", LogRecord)
+        assert log.state != Phase.TRYING, "the decision comes first"
+        missing = list(log.participants)
+        while missing:
+            for participant in tuple(missing):
+                step: Message = Confirm(gid=gid) if log.state == Phase.CONFIRMING else Cancel(gid=gid)
+                with suppress(RpcError):  # It may be down: ask it again.
+                    await self.rpc(participant, step, self.options.retry, Done)
+                    missing.remove(participant)
+            if missing:
+                await self.sleep(self.options.retry)
+        self.store.delete(f"log/{gid}")  # Needs no sync: after a crash, the participants are told again.
+        self.emit(Ended(gid=gid))
+
+
+# The participant: `Business` says what a step does, `Participant` runs each step once.
+
+
+class Fence(StrEnum):
+    """The last step of a transaction that a participant has carried out."""
+
+    TRIED = "tried"
+    CONFIRMED = "confirmed"
+    CANCELLED = "cancelled"
+
+
+class Business(Protocol):
+    """What the three steps do. Each runs once per transaction, with the effects that its Try asked for.
+
+    All steps must lock rows in the same order. Otherwise two transactions could deadlock, and again at each retry.
+    """
+
+    async def try_(self, transaction: Transaction, effects: Effects) -> None:
+        """Reserve what the effects need; raises RpcError if that is not possible."""
+
+    async def confirm(self, transaction: Transaction, effects: Effects) -> None:
+        """Carry out the effects. This must not fail."""
+
+    async def cancel(self, transaction: Transaction, effects: Effects) -> None:
+        """Release what was reserved."""
+
+
+class Participant(Role["TccOptions"]):
+    """Runs each step in a local transaction, together with the change of the fence.
+
+    Rows: `fence/` and `effects/` with the transaction's gid, beside those of the business.
+    """
+
+    business: Business
+
+    async def on_try(self, request: Try) -> None:
+        """Reserve, unless the same Try or a Cancel came before; raises RpcError if the business refuses."""
+        async with self.database.transaction("try") as transaction:
+            fence = await self.lock_fence(transaction, request.gid)
+            if self.is_suspended(fence):
+                raise RpcError(ErrorCode.PRECONDITION_FAILED, f"{request.gid} was cancelled before")
+            # CANCELLED gets this far only in the broken variant that overrides `is_suspended`.
+            if fence in (None, Fence.CANCELLED):
+                await self.business.try_(transaction, request.effects)
+                await transaction.put(f"effects/{request.gid}", request.effects)
+                await transaction.put(f"fence/{request.gid}", Fence.TRIED)
+                self.emit(Prepared(gid=request.gid, effects=request.effects), durable=True)
+            else:
+                self.emit(Absorbed(gid=request.gid))
+        await self.reply(request, Done())
+
+    def is_suspended(self, fence: Fence | None) -> bool:
+        """Return whether a Try comes after its Cancel."""
+        return fence == Fence.CANCELLED
+
+    async def on_confirm(self, confirm: Confirm) -> None:
+        """Carry out what was reserved. A second Confirm has no effect."""
+        async with self.database.transaction("confirm") as transaction:
+            fence = await self.lock_fence(transaction, confirm.gid)
+            if fence in (None, Fence.CANCELLED):
+                raise RpcError(ErrorCode.PRECONDITION_FAILED, f"{confirm.gid} is not reserved here")
+            if not self.is_confirmed(fence):
+                await self.business.confirm(transaction, await self.read_effects(transaction, confirm.gid))
+                await transaction.put(f"fence/{confirm.gid}", Fence.CONFIRMED)
+                self.emit(BranchCommitted(gid=confirm.gid), durable=True)
+            else:
+                self.emit(Absorbed(gid=confirm.gid))
+        await self.reply(confirm, Done())
+
+    def is_confirmed(self, fence: Fence | None) -> bool:
+        """Return whether a Confirm came before."""
+        return fence == Fence.CONFIRMED
+
+    async def on_cancel(self, cancel: Cancel) -> None:
+        """Release what was reserved. Without a reservation, only set the fence, for a Try that comes later."""
+        async with self.database.transaction("cancel") as transaction:
+            fence = await self.lock_fence(transaction, cancel.gid)
+            if fence == Fence.CONFIRMED:
+                raise RpcError(ErrorCode.PRECONDITION_FAILED, f"{cancel.gid} is confirmed here")
+            if fence == Fence.TRIED:
+                await self.business.cancel(transaction, await self.read_effects(transaction, cancel.gid))
+            if fence != Fence.CANCELLED:
+                await transaction.put(f"fence/{cancel.gid}", Fence.CANCELLED)
+                event = Aborted(gid=cancel.gid) if fence == Fence.TRIED else EmptyRollback(gid=cancel.gid)
+                self.emit(event, durable=True)
+            else:
+                self.emit(Absorbed(gid=cancel.gid))
+        await self.reply(cancel, Done())
+
+    async def lock_fence(self, transaction: Transaction, gid: str) -> Fence | None:
+        """Return the transaction's fence, or None before its first step. The row stays locked until the step ends."""
+        fence: Fence | None = await transaction.get(f"fence/{gid}", Fence)
+        return fence
+
+    async def read_effects(self, transaction: Transaction, gid: str) -> Effects:
+        """Return the effects that the transaction's Try asked for."""
+        effects: Effects = await transaction.get(f"effects/{gid}", Effects, {})
+        return effects
+
+
+# The business: accounts with reservations.
+
+
+class Reservations:
+    """Reserves money on accounts and units in stock. A reserved amount stays in the balance.
+
+    Rows: `account/` has the balance, `reserved/` the part of it that is reserved.
+    """
+
+    async def try_(self, transaction: Transaction, effects: Effects) -> None:
+        """Reserve what the effects take from accounts. What they add needs no reservation.
+
+        A change of -5 reserves 5, and a change of +5 reserves nothing. So an account with a balance of 20, of which 17
+        are reserved, refuses a change of -5.
+        """
+        for account, change in sorted(effects.items()):  # The same order for all steps: no deadlock.
+            balance: int = await transaction.get(f"account/{account}", int, 0)
+            reserved: int = await transaction.get(f"reserved/{account}", int, 0)
+            total_reserved = reserved - min(change, 0)
+            if balance < total_reserved:
+                raise RpcError(ErrorCode.ABORT, f"{account} has only {balance - reserved}")
+            await transaction.put(f"reserved/{account}", total_reserved)
+
+    async def confirm(self, transaction: Transaction, effects: Effects) -> None:
+        """Change the balances, and release the reservations."""
+        for account, change in sorted(effects.items()):
+            await accounts.add_to_balance(transaction, account, change)
+            await self.release(transaction, account, change)
+
+    async def cancel(self, transaction: Transaction, effects: Effects) -> None:
+        """Release the reservations."""
+        for account, change in sorted(effects.items()):
+            await self.release(transaction, account, change)
+
+    async def release(self, transaction: Transaction, account: str, change: int) -> None:
+        """Reduce what is reserved on an account by what this change reserved."""
+        reserved: int = await transaction.get(f"reserved/{account}", int, 0)
+        await transaction.put(f"reserved/{account}", reserved + min(change, 0))  # A withdrawal is negative.
+
+
+class ResourceManager(Participant):
+    """Holds accounts, and reserves money on them."""
+
+    business = Reservations()
+
+    async def start(self) -> None:
+        """Open the accounts at the first start."""
+        await accounts.open_accounts(self)
+
+    async def on_audit(self, audit: Audit) -> None:
+        """Tell a client the balances, and record what is reserved of them."""
+        async with self.database.transaction("frozen") as transaction:
+            reserved = await transaction.scan("reserved/", int)
+        frozen = {key.removeprefix("reserved/"): amount for key, amount in reserved.items() if amount}
+        self.emit(Frozen(accounts=frozen))
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class TccOptions(AccountOptions, frozen=True):
+    """The accounts and timeouts of the protocol."""
+
+    try_timeout: Timeout = 0.1
+    """A transaction without all answers to Try by then is cancelled."""
+    retry: Timeout = 0.05
+    """Time until an unanswered Confirm or Cancel is sent again."""
+    lock_timeout: Timeout = 0.5
+    """How long a transaction waits for a locked row."""
+
+
+def place_roles(nodes: list[str]) -> Placement:
+    """Return the first node as the transaction manager, the others as resource managers; one node alone is both."""
+    return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
+
+
+TCC = Pattern(
+    name="tcc",
+    summary="Try, Confirm, Cancel: nodes reserve money instead of locking rows",
+    roles={"transaction-manager": TransactionManager, "resource-manager": ResourceManager},
+    workloads=("bank", "order"),
+    checks=(
+        "atomic-commit",
+        "single-effect",
+        "conservation",
+        "no-overdraft",
+        "ack-truth",
+        "nothing-in-doubt",
+        "nothing-reserved",
+        "monotone-states",
+        "local-conservation",
+        "refusals-justified",
+    ),
+    options=TccOptions,
+    placement=place_roles,
+    grace=1.5,
+    settle=0.3,
+    broken=Variants("chaosctl.patterns.transactions.tcc_broken:BROKEN"),
+    states={
+        "began": ("began", "decided commit", "decided abort", "ended"),  # Twice if a crash forgot the first.
+        "decided commit": ("ended",),
+        "decided abort": ("decided abort", "ended"),
+        "ended": ("decided abort", "ended"),  # Not synced: after a crash it ends again.
+        "prepared": ("committed", "aborted"),
+        "committed": (),
+        "aborted": (),
+        "empty_rollback": (),
+    },
+    sometimes=("committed", "aborted", "empty_rollback"),
+    database_role="resource-manager",
+    serving_role="transaction-manager",
+)

@@ -1,0 +1,547 @@
+"""Two-phase commit with presumed abort: a transaction changes accounts on several nodes, or on none.
+
+First, every node that holds one of the accounts prepares: it puts the change on disk, keeps the rows locked, and votes.
+After a yes it is in doubt: it may neither commit nor abort until it knows the decision. If all vote yes, the
+transaction manager writes a commit record. That write is the commit point: a crash before it aborts the transaction,
+and no crash after it can. The manager then tells the participants, until all of them have committed.
+
+Presumed abort: nothing is written about an abort. A transaction without a commit record is aborted, and a participant
+in doubt that asks about one is told so. So the record must be on disk before anyone hears of the commit, and must stay
+until the last participant has committed. A participant that only read has nothing to commit, and takes no part in phase
+2.
+
+A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
+transfer of 5 has the legs `{"a0": -5, "a1": 5}`. An operator can end the transactions in doubt at a participant without
+the manager. This is called a *heuristic decision*, and it may break atomicity.
+
+C. Mohan, B. Lindsay, R. Obermarck, "Transaction Management in the R* Distributed Database Management System" (1986),
+section 3, called "the paper" here. Its coordinator and subordinates have the names of XA: transaction manager and
+resource managers. The protocol without presumed abort is J. Gray's, "Notes on Data Base Operating Systems" (1978),
+section 5.8.3. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
+synced. Transactions stay atomic whatever happens. The price: while the manager is down, participants in doubt wait with
+their rows locked (J. Gray, L. Lamport, "Consensus on Transaction Commit", 2006, section 3).
+"""
+
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import partial
+
+import msgspec
+
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Error, Message, RpcError
+from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
+from chaosctl.node.requests import claim_request
+from chaosctl.node.role import LockTimeout, Role
+from chaosctl.patterns.transactions import accounts
+from chaosctl.patterns.transactions.accounts import (
+    Aborted,
+    Absorbed,
+    AccountOptions,
+    Audit,
+    AuditOk,
+    Began,
+    BranchCommitted,
+    Cause,
+    Decided,
+    Effects,
+    Ended,
+    GuaranteedTransfer,
+    Order,
+    Outcome,
+    Prepared,
+    Transfer,
+    cause_of,
+)
+
+# Messages: those of the paper, and `Inquire` for participants in doubt. Clients' messages are in accounts.py.
+
+
+class Prepare(Message):
+    """Phase 1: prepare these changes, and vote.
+
+    `covers` has the minimum balance of each account that is only read. A transfer of 5 that a2 guarantees has `{"a2":
+    5}` there.
+    """
+
+    gid: str
+    effects: Effects
+    covers: Effects = msgspec.field(default_factory=dict)
+
+    caption = "prepare {effects}"
+
+
+class Vote(Message):
+    """Yes: I am prepared, and you decide. No: I have changed nothing, for this reason.
+
+    `read_only`: yes, but I have only read, so do not tell me the decision.
+    """
+
+    gid: str
+    yes: bool
+    why: str = ""
+    cause: str = ""
+    read_only: bool = False
+
+    caption = "vote {yes}"
+
+
+class Commit(Message):
+    """Phase 2: the decision is to commit."""
+
+    gid: str
+
+
+class Committed(Message):
+    """The commit is on disk here (the paper's ACK)."""
+
+    gid: str
+
+
+class Rollback(Message):
+    """Phase 2: the decision is to abort. It needs no answer: a participant that misses it asks."""
+
+    gid: str
+
+
+class Inquire(Message):
+    """A participant in doubt asks for the decision."""
+
+    gid: str
+
+
+class Decision(Message):
+    """The decision: commit or abort; or wait, because there is none yet."""
+
+    outcome: Outcome
+
+    caption = "decision {outcome}"
+
+
+# Events, beside those that all transactions report (accounts.py).
+
+
+class VotedNo(Event):
+    """A participant voted no, and has changed nothing."""
+
+    gid: str
+    why: str
+    cause: str
+
+
+class ReadOnly(Event):
+    """A participant only read, and takes no part in phase 2."""
+
+    gid: str
+
+
+class Asked(Event):
+    """A participant in doubt asked for the decision."""
+
+    gid: str
+
+
+class Presumed(Event):
+    """The manager knows nothing of a transaction, and told a participant this decision."""
+
+    gid: str
+    decision: str
+    cause: str
+
+    caption = "has no record, presumes {decision}"
+
+
+class HeuristicDecision(Event):
+    """An operator decided at a participant, in place of the manager."""
+
+    gid: str
+    decision: str
+    cause: str
+
+    caption = "an operator decides to {decision}"
+
+
+class HeuristicMixed(Event):
+    """The manager decided otherwise than an operator had: somebody must repair the damage."""
+
+    gid: str
+    anticipated: str
+    decision: str
+
+    caption = "the manager had decided to {decision}"
+
+
+# The transaction manager (the paper's coordinator).
+
+
+class State(Enum):
+    """How far the manager has come with a transaction."""
+
+    VOTING = auto()
+    DECIDING = auto()  # All have voted yes, and the commit record is not on disk yet.
+    COMMITTED = auto()
+    ABORTED = auto()
+
+
+@dataclass
+class Transaction:
+    """A transaction that has not ended.
+
+    `missing` has the participants that the manager waits for: in phase 1 for their vote, in phase 2 for their
+    `Committed`. A participant that only read is removed from `participants` when it votes. `request` is None after a
+    restart, when no client can be answered any more.
+    """
+
+    gid: str
+    participants: tuple[str, ...]
+    request: Transfer | Order | None = None
+    state: State = State.VOTING
+
+    def __post_init__(self) -> None:
+        self.missing = set(self.participants)
+
+
+class TransactionManager(Role["TwoPhaseCommitOptions"]):
+    """Collects the votes and decides. On disk: each commit that a participant may not know yet."""
+
+    async def start(self) -> None:
+        """Continue phase 2 of each commit on disk. Every other transaction is aborted: it has no record."""
+        self.starts: int = self.store.get("starts", int, 0) + 1
+        self.store.put("starts", self.starts)
+        # The number of starts is part of each gid. So no gid is used again, although a crash resets the count below.
+        await self.store.sync("starts")
+        self.transaction_count = 0
+        self.transactions: dict[str, Transaction] = {}
+        for key, participants in self.store.scan("commit/", tuple[str, ...]).items():
+            transaction = Transaction(key.removeprefix("commit/"), participants, state=State.COMMITTED)
+            self.transactions[transaction.gid] = transaction
+            self.spawn(self.tell_commit, transaction)
+
+    async def on_transfer(self, transfer: Transfer) -> None:
+        """Move money between two accounts."""
+        await self.begin(transfer)
+
+    async def on_guaranteed_transfer(self, transfer: GuaranteedTransfer) -> None:
+        """Move money between two accounts if the balance of a third covers the amount too."""
+        accounts.check_guarantor(transfer, self.options)
+        await self.begin(transfer, {transfer.guarantor: transfer.amount})
+
+    async def on_order(self, order: Order) -> None:
+        """Sell one unit of an item: this changes accounts of three services."""
+        await self.begin(order)
+
+    async def begin(self, request: Transfer | Order, minimum_balances: Effects | None = None) -> None:
+        """Phase 1: ask every participant to prepare, and abort if a vote is missing in the end.
+
+        `minimum_balances`: the minimum balances of accounts that are only read.
+        """
+        holders = self.placement["resource-manager"]
+        effects = accounts.group_by_holder(accounts.legs_of(request, self.options), holders)
+        covers = accounts.group_by_holder(minimum_balances or {}, holders)
+        if not claim_request(self.store, request):
+            return  # The network doubled the request.
+
+        self.transaction_count += 1
+        gid = f"{self.node_id}-{self.starts}-{self.transaction_count}"
+        transaction = Transaction(gid, participants=tuple(sorted({*effects, *covers})), request=request)
+        self.transactions[gid] = transaction
+        self.emit(Began(gid=gid, participants=sorted(effects)))  # Without those that only read.
+
+        for participant in transaction.participants:
+            prepare = Prepare(gid=gid, effects=effects.get(participant, {}), covers=covers.get(participant, {}))
+            await self.send(participant, prepare)
+        await self.sleep(self.options.vote_timeout)
+        if transaction.state == State.VOTING:
+            await self.abort(transaction, "not all votes came in time", Cause.PARTICIPANT_TIMEOUT)
+
+    async def on_vote(self, vote: Vote) -> None:
+        """Commit with the last yes; abort with the first no."""
+        transaction = self.transactions.get(vote.gid)
+        if transaction is None or transaction.state != State.VOTING:
+            return  # It is decided: a participant that is prepared will be told, or will ask.
+        assert transaction.missing, "the last vote decides"
+        if not vote.yes:
+            await self.abort(transaction, vote.why, vote.cause)
+            return
+        transaction.missing.discard(vote.src)
+        if vote.read_only:
+            transaction.participants = tuple(node for node in transaction.participants if node != vote.src)
+        if not transaction.missing:
+            await self.commit(transaction)
+
+    async def commit(self, transaction: Transaction) -> None:
+        """Decide to commit: write the record, then tell the client, then the participants."""
+        transaction.state = State.DECIDING
+        self.store.put(f"commit/{transaction.gid}", transaction.participants)
+        self.emit(
+            Decided(gid=transaction.gid, decision=Outcome.COMMIT, participants=transaction.participants), durable=True
+        )
+        await self.store.sync("decision")  # The commit point: nobody may hear of the commit before it.
+        transaction.state = State.COMMITTED
+        transaction.missing = set(transaction.participants)
+        if transaction.request is not None:
+            await self.reply(transaction.request, accounts.success_reply(transaction.request))
+        await self.tell_commit(transaction)
+
+    async def tell_commit(self, transaction: Transaction) -> None:
+        """Phase 2: tell the participants to commit, and repeat it until all have."""
+        while transaction.missing:
+            for participant in sorted(transaction.missing):
+                await self.send(participant, Commit(gid=transaction.gid))
+            await self.sleep(self.options.retry)
+
+    async def on_committed(self, committed: Committed) -> None:
+        """Delete the record when the last participant has committed.
+
+        This needs no sync: a record that comes back after a crash is only sent again.
+        """
+        transaction = self.transactions.get(committed.gid)
+        if transaction is None or transaction.state != State.COMMITTED:
+            return
+        assert transaction.missing, "the record is deleted with the last confirmation"
+        transaction.missing.discard(committed.src)
+        if not transaction.missing:
+            del self.transactions[transaction.gid]
+            self.store.delete(f"commit/{transaction.gid}")
+            self.emit(Ended(gid=transaction.gid))
+
+    async def abort(self, transaction: Transaction, why: str, cause: str) -> None:
+        """Decide to abort: forget the transaction, without a record."""
+        transaction.state = State.ABORTED
+        del self.transactions[transaction.gid]
+        participants = transaction.participants
+        self.emit(Decided(gid=transaction.gid, decision=Outcome.ABORT, participants=participants, cause=cause))
+        for participant in participants:
+            await self.send(participant, Rollback(gid=transaction.gid))
+        if transaction.request is not None:
+            # `claim_request` has marked the request as seen, and this puts the mark on disk. Otherwise, after a crash,
+            # a duplicate could commit a transfer whose client was told that it failed.
+            await self.store.sync("seen")
+            await self.reply(transaction.request, Error(code=accounts.error_code_of(cause), text=why))
+
+    async def on_inquire(self, inquire: Inquire) -> None:
+        """Tell a participant in doubt the decision. While the commit record is being written, tell it to wait."""
+        transaction = self.transactions.get(inquire.gid)
+        if transaction is None:
+            outcome = self.presume()
+            self.emit(Presumed(gid=inquire.gid, decision=outcome, cause=Cause.COORDINATOR_RECOVERY))
+        else:
+            outcome = Outcome.COMMIT if transaction.state == State.COMMITTED else Outcome.WAIT
+        await self.reply(inquire, Decision(outcome=outcome))
+
+    def presume(self) -> Outcome:
+        """Return the decision about an unknown transaction: abort, because a commit would have a record."""
+        return Outcome.ABORT
+
+
+# The resource manager (the paper's subordinate).
+
+
+class ResourceManager(Role["TwoPhaseCommitOptions"]):
+    """Holds accounts in its database, and a ledger with a row for every transaction that changed them.
+
+    A participant that only reads writes nothing, and unlocks its rows when it votes, while others may still lock
+    theirs. So what a transaction read on several nodes is not one snapshot. Two-phase locking would hold the locks to
+    the end.
+    """
+
+    async def start(self) -> None:
+        """Open the accounts at the first start. Ask about transactions that a crash left in doubt."""
+        await accounts.open_accounts(self)
+        self.preparing: set[str] = set()  # The gids whose `Prepare` a handler is working on now.
+        rows = self.store.scan("heuristic/", Outcome)
+        operator_decisions = {key.removeprefix("heuristic/"): outcome for key, outcome in rows.items()}
+        for gid in self.database.prepared():
+            if gid in operator_decisions:  # A crash came before the decision was carried out.
+                await self.commit_or_abort(gid, operator_decisions[gid])
+            else:
+                self.spawn(self.resolve, gid)
+        for gid in operator_decisions:  # The manager's decision must still be compared with the operator's.
+            self.spawn(self.resolve, gid)
+
+    async def on_prepare(self, prepare: Prepare) -> None:
+        """Phase 1: prepare the changes, and vote. A second copy of the same request changes nothing."""
+        if prepare.gid in self.preparing:
+            self.emit(Absorbed(gid=prepare.gid))
+            return
+        self.preparing.add(prepare.gid)
+        try:
+            if not prepare.effects:
+                await self.check_covers(prepare)
+                await self.reply(prepare, Vote(gid=prepare.gid, yes=True, read_only=True))
+                return
+            is_known = prepare.gid in self.database.prepared() or await self.is_in_ledger(prepare.gid)
+            if is_known:
+                self.emit(Absorbed(gid=prepare.gid))
+            else:
+                await self.prepare(prepare)
+            await self.reply(prepare, Vote(gid=prepare.gid, yes=True))
+        except LockTimeout:
+            await self.refuse(prepare, "a row is locked", Cause.LOCK_TIMEOUT)
+        except RpcError as refusal:
+            await self.refuse(prepare, refusal.text, cause_of(refusal))
+        finally:
+            self.preparing.discard(prepare.gid)
+
+    async def refuse(self, prepare: Prepare, why: str, cause: str) -> None:
+        """Vote no: nothing is changed here."""
+        self.emit(VotedNo(gid=prepare.gid, why=why, cause=cause))
+        await self.reply(prepare, Vote(gid=prepare.gid, yes=False, why=why, cause=cause))
+
+    async def check_covers(self, prepare: Prepare) -> None:
+        """Check balances without a write; raises RpcError if one is too low, or LockTimeout."""
+        async with self.database.transaction("read") as transaction:
+            await accounts.require_balances(transaction, prepare.covers)
+        self.emit(ReadOnly(gid=prepare.gid))
+
+    async def is_in_ledger(self, gid: str) -> bool:
+        """Return whether the ledger has this transaction: a late copy of its `Prepare` must not run again."""
+        async with self.database.transaction("ledger") as transaction:
+            return await transaction.get(f"ledger/{gid}", Effects) is not None
+
+    async def prepare(self, prepare: Prepare) -> None:
+        """Change the balances and prepare; raises RpcError or LockTimeout."""
+        try:
+            async with self.database.transaction("work", prepare.gid) as transaction:
+                await accounts.require_balances(transaction, prepare.covers)
+                for account, change in sorted(prepare.effects.items()):  # The same order for all: no deadlock.
+                    await accounts.add_to_balance(transaction, account, change)
+                await transaction.put(f"ledger/{prepare.gid}", prepare.effects)
+                # The database calls `then` with its write, so that the event is reported only if the write happens.
+                record = partial(self.emit, Prepared(gid=prepare.gid, effects=prepare.effects), durable=True)
+                await transaction.prepare(then=record)
+        finally:
+            if prepare.gid in self.database.prepared():  # Also if only the answer of a database server was lost.
+                self.spawn(self.resolve, prepare.gid)
+
+    async def resolve(self, gid: str) -> None:
+        """While in doubt, ask the manager that began the transaction; its name is in the gid.
+
+        Ask also after an operator has decided, to find out whether that was right.
+        """
+        manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
+        await self.sleep(self.options.inquiry)
+        while gid in self.database.prepared() or self.store.get(f"heuristic/{gid}", str) is not None:
+            self.emit(Asked(gid=gid))
+            try:
+                decision = await self.rpc(manager, Inquire(gid=gid), self.options.inquiry, Decision)
+            except RpcError:
+                continue  # The rpc has waited already.
+            if decision.outcome == Outcome.WAIT:
+                await self.sleep(self.options.inquiry)
+            else:
+                await self.carry_out(gid, decision.outcome)
+
+    async def on_commit(self, commit: Commit) -> None:
+        """Phase 2: commit, and confirm it when it is on disk."""
+        await self.carry_out(commit.gid, Outcome.COMMIT)
+        await self.reply(commit, Committed(gid=commit.gid))
+
+    async def on_rollback(self, rollback: Rollback) -> None:
+        """Phase 2: roll back what is prepared, if anything is."""
+        await self.carry_out(rollback.gid, Outcome.ABORT)
+
+    async def carry_out(self, gid: str, outcome: Outcome) -> None:
+        """Carry out the manager's decision; return when it is on disk."""
+        await self.report_contradiction(gid, outcome)
+        await self.commit_or_abort(gid, outcome)
+
+    async def commit_or_abort(self, gid: str, outcome: Outcome) -> None:
+        """Commit or roll back; return when that is on disk.
+
+        This asks the database even if the transaction is no longer in doubt: another task may have ended it and still
+        wait for the disk. If we confirmed the commit before that, the manager would delete its record. A crash here
+        would then leave the transaction in doubt, and it would be aborted.
+        """
+        if outcome == Outcome.COMMIT:
+            record = partial(self.emit, BranchCommitted(gid=gid), durable=True)
+            if not await self.database.commit_prepared(gid, then=record):
+                self.emit(Absorbed(gid=gid))
+        else:
+            # A participant that voted no also gets `Rollback`. So finding nothing here is no sign of a duplicate.
+            await self.database.rollback_prepared(gid, then=partial(self.emit, Aborted(gid=gid), durable=True))
+
+    async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
+        """Obey `commit` or `abort`: end all transactions in doubt without the manager (a heuristic decision)."""
+        if command not in (Outcome.COMMIT, Outcome.ABORT):
+            return
+        for gid in tuple(self.database.prepared()):
+            self.store.put(f"heuristic/{gid}", command)
+            self.emit(HeuristicDecision(gid=gid, decision=command, cause=Cause.HEURISTIC_DECISION), durable=True)
+            await self.store.sync("heuristic")
+            await self.commit_or_abort(gid, Outcome(command))
+
+    async def report_contradiction(self, gid: str, outcome: Outcome) -> None:
+        """Report a decision that contradicts what an operator decided here: a person must repair the damage.
+
+        Only the manager's first answer counts. Once it hears that this node committed, it deletes its record, and would
+        answer "abort".
+        """
+        heuristic: str | None = self.store.get(f"heuristic/{gid}", str)
+        if heuristic is None:
+            return
+        self.store.delete(f"heuristic/{gid}")
+        if heuristic != outcome:
+            self.emit(HeuristicMixed(gid=gid, anticipated=heuristic, decision=outcome), durable=True)
+        await self.store.sync("heuristic")
+
+    async def on_audit(self, audit: Audit) -> None:
+        """Tell a client the committed balances."""
+        await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))
+
+
+# The pattern: options, checks, and what else a run needs to know.
+
+
+class TwoPhaseCommitOptions(AccountOptions, frozen=True):
+    """The accounts and timeouts of the protocol."""
+
+    vote_timeout: Timeout = 0.1
+    """A transaction without all votes by then is aborted."""
+    retry: Timeout = 0.05
+    """Time until an unanswered commit is sent again."""
+    inquiry: Timeout = 0.05
+    """How often a participant in doubt asks for the decision."""
+    lock_timeout: Timeout = 0.05
+    """A participant that waits longer for a locked row votes "no". This also ends deadlocks between nodes."""
+
+
+def place_roles(nodes: list[str]) -> Placement:
+    """Make the first node the transaction manager and the others resource managers. A single node is both."""
+    return {"transaction-manager": nodes[:1], "resource-manager": nodes[1:] or nodes}
+
+
+TWO_PHASE_COMMIT = Pattern(
+    name="two-phase-commit",
+    summary="Two-phase commit (XA) with presumed abort: a transaction manager and accounts on several nodes",
+    roles={"transaction-manager": TransactionManager, "resource-manager": ResourceManager},
+    workloads=("bank", "order"),
+    checks=(
+        "atomic-commit",
+        "single-effect",
+        "conservation",
+        "no-overdraft",
+        "ack-truth",
+        "nothing-in-doubt",
+        "monotone-states",
+        "local-conservation",
+        "refusals-justified",
+    ),
+    options=TwoPhaseCommitOptions,
+    placement=place_roles,
+    grace=1.5,
+    broken=Variants("chaosctl.patterns.transactions.two_phase_commit_broken:BROKEN"),
+    states={
+        "began": ("decided commit", "decided abort", "ended"),
+        "decided commit": ("ended",),
+        "decided abort": (),
+        "ended": ("ended",),
+        "prepared": ("committed", "aborted", "prepared"),
+        # Nothing is written about an abort: after a late `Prepare` it is in doubt again.
+        "aborted": ("prepared", "aborted"),
+        "committed": (),
+    },
+    sometimes=("asked", "voted_no", "committed", "aborted"),
+    database_role="resource-manager",
+    serving_role="transaction-manager",
+)

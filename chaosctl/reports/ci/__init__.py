@@ -1,0 +1,1 @@
+"""Reports for CI jobs and programs: Markdown, JUnit, GitHub annotations and JSON."""

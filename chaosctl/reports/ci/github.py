@@ -1,0 +1,87 @@
+"""GitHub Actions annotations that point at the lines of an experiment whose expectations were not met.
+
+    ::error file=crash.toml,line=21,title=availability::94.2 %25, threshold: at least 95 %25
+
+The format and its escapes are from "Workflow commands for GitHub Actions", section "Setting an error message".
+
+GitHub shows each annotation beside that line of the experiment file. There are three occasions: an unexpected verdict,
+results that are worse than the saved ones (the baseline), and an error that prevented the run.
+"""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.history.files.findings import BaselineComparison, VerdictDocument
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.experiment.toml.positions import locate
+from chaosctl.reports import summary
+from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.story import story_of
+from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic
+from chaosctl.support.text import printable
+
+
+def run_annotations(run: StoredRun, file: str, experiment_toml: str) -> Iterator[str]:
+    """Yield annotations for an unexpected verdict or a regression. `experiment_toml` is the content of `file`.
+
+    A threshold is annotated at its own line. Checks are annotated at `[expect]`, or at line 1 without that table.
+    """
+    if run.baseline is not None and run.is_worse:
+        yield baseline_annotation(run.baseline, file)
+    if run.verdict is not None and not run.verdict.as_expected:
+        yield from _unmet_expectations(run, run.verdict, file, experiment_toml)
+
+
+def baseline_annotation(comparison: BaselineComparison, file: str) -> str:
+    """Return the annotation of an experiment that is worse than its baseline."""
+    message = baseline_text.regression_summary(comparison, without_table=True)
+    return format_annotation("fail", file, 1, "Worse than the baseline", message)
+
+
+def error_annotations(error: ChaosctlError) -> Iterator[str]:
+    """Yield an annotation for each diagnostic of bad input, or a single one for any other error."""
+    diagnostics = error.diagnostics if isinstance(error, BadInput) else [Diagnostic("", 0, 0, "", str(error))]
+    for diagnostic in diagnostics:
+        message = f"{diagnostic.path}: {diagnostic.what}" if diagnostic.path else diagnostic.what
+        is_option = diagnostic.file.startswith("-")  # Such as --set, which has no line to point at.
+        if diagnostic.file and not is_option:
+            yield format_annotation("fail", diagnostic.file, max(diagnostic.line, 1), "chaosctl", message)
+        else:
+            yield f"::error title=chaosctl::{_escape_data(message)}"
+
+
+def format_annotation(verdict: str, file: str, line: int, title: str, message: str) -> str:
+    """Format an annotation: an error if the verdict is "fail", otherwise a warning."""
+    level = "error" if verdict == "fail" else "warning"
+    properties = f"file={_escape_property(file)},line={line},title={_escape_property(title)}"
+    return f"::{level} {properties}::{_escape_data(message)}"
+
+
+def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, experiment_toml: str) -> list[str]:
+    """Return an annotation for each threshold and check that did not pass, and at least one."""
+    # A position is keyed by its path in the TOML. ("expect", "thresholds", 0) is the first threshold.
+    positions = locate(experiment_toml).keys
+    expect = positions.get(("expect",))
+    expect_line = 1 if expect is None else expect.line
+
+    annotations = []
+    for number, threshold in enumerate(summary.thresholds_of(run, verdict.thresholds)):
+        if threshold.valid != "pass":
+            position = positions.get(("expect", "thresholds", number))
+            line = expect_line if position is None else position.line
+            annotations.append(format_annotation(threshold.valid, file, line, threshold.name, threshold.text))
+    for name, check in verdict.checks.items():
+        if check.valid != "pass":
+            annotations.append(format_annotation(check.valid, file, expect_line, printable(name), printable(check.why)))
+
+    if not annotations:  # For example, everything passed although a failure was expected.
+        story = story_of(run)
+        annotations.append(format_annotation("fail", file, expect_line, story.name, story.expectation))
+    return annotations
+
+
+def _escape_data(text: str) -> str:
+    return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
+
+
+def _escape_property(text: str) -> str:
+    return _escape_data(text).replace(":", "%3A").replace(",", "%2C")

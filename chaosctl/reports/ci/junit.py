@@ -1,0 +1,107 @@
+"""Render a run as JUnit XML: one test suite, with a test case for the verdict, each check and each threshold.
+
+    <testcase classname="raft-election-leader-crash.checks" name="election-safety">
+      <system-out>No term had two leaders.</system-out>
+    </testcase>
+
+An experiment may expect to fail, for example to demonstrate a bug. CI should then be green. So a test case fails only
+if its result is unexpected:
+
+- The case `verdict` passes exactly if chaosctl exits with 0. An unexpected pass or fail is a failure, and so are
+  results that are worse than the saved baseline. An unexpected "unknown" or an unfinished run is an error.
+- A check or threshold that fails as the experiment expects passes, with its evidence as output.
+- A check or threshold whose result is unknown is skipped, with its reason, because JUnit has no "unknown".
+"""
+
+from collections.abc import Mapping, Sequence
+from xml.etree.ElementTree import Element, SubElement, indent, tostring
+
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.reports import summary
+from chaosctl.reports.evidence import explain_checks
+from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import ResultLine
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
+
+COUNTER_BY_ELEMENT = {"failure": "failures", "error": "errors", "skipped": "skipped"}
+"""The result elements of a test case, each with the suite attribute that counts it."""
+
+
+def render(run: StoredRun) -> str:
+    """Return the XML document. Untrusted text is escaped, including the control characters that XML forbids."""
+    suites = Element("testsuites", name="chaosctl")
+    suite = SubElement(suites, "testsuite", name=story_of(run).name)
+    _add_verdict_case(suite, run)
+    evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run, UNICODE)}
+    for check in summary.check_lines(run):
+        _add_case(suite, run, "checks", check, evidence_lines.get(check.name, []))
+    for threshold in summary.threshold_lines(run):
+        _add_case(suite, run, "limits", threshold, [])
+
+    # Count now: `len(suite)` is the number of test cases only until the properties are inserted.
+    counts = {counter: str(len(list(suite.iter(tag)))) for tag, counter in COUNTER_BY_ELEMENT.items()}
+    counts |= {"tests": str(len(suite)), "time": f"{run.recording.info.end_ns / NS_PER_S:.3f}"}
+    for element in (suites, suite):
+        element.attrib.update(counts)
+
+    properties = Element("properties")
+    for name in ("seed", "runtime", "mechanism"):
+        SubElement(properties, "property", name=name, value=str(run.metadata.get(name, "")))
+    suite.insert(0, properties)
+    return _serialize(suites)
+
+
+def render_errors(errors: Mapping[str, str]) -> str:
+    """Return a document with an error for each experiment that gave no run. `errors` says why, by experiment."""
+    counts = {"tests": str(len(errors)), "errors": str(len(errors)), "failures": "0", "skipped": "0"}
+    suites = Element("testsuites", counts, name="chaosctl")
+    suite = SubElement(suites, "testsuite", counts, name="not-run")
+    for name, why in errors.items():
+        case = SubElement(suite, "testcase", classname=printable(name), name="verdict")
+        error = SubElement(case, "error", message="not run", type="verdict")
+        _set_text(error, [printable(line) for line in why.splitlines()])
+    return _serialize(suites)
+
+
+def _serialize(suites: Element) -> str:
+    indent(suites)
+    return '<?xml version="1.0" encoding="UTF-8"?>\n' + tostring(suites, encoding="unicode") + "\n"
+
+
+def _add_verdict_case(suite: Element, run: StoredRun) -> None:
+    """Add the test case for the run as a whole."""
+    story = story_of(run)
+    case = SubElement(suite, "testcase", classname=story.name, name="verdict")
+    lines = [*story.reasons, *summary.problem_lines(run), story.tested]
+
+    if run.baseline is not None and run.is_worse:
+        message = f"fail: {baseline_text.title(run.baseline)}"
+        result = SubElement(case, "failure", message=message, type="verdict")
+        lines.insert(0, baseline_text.render(run.baseline, UNICODE))
+    elif run.recording.complete and story.is_expected:
+        result = SubElement(case, "system-out")
+    else:
+        is_conclusive = run.recording.complete and story.verdict in ("pass", "fail")
+        tag = "failure" if is_conclusive else "error"
+        result = SubElement(case, tag, message=f"{story.verdict}: {story.expectation}", type="verdict")
+    _set_text(result, lines)
+
+
+def _add_case(suite: Element, run: StoredRun, group: str, result: ResultLine, lines: list[str]) -> None:
+    """Add the test case for a check or threshold, with `lines` of evidence."""
+    case = SubElement(suite, "testcase", classname=f"{suite.get('name')}.{group}", name=result.name)
+    is_expected = run.verdict is not None and run.verdict.as_expected
+    if result.valid == "unknown":
+        SubElement(case, "skipped", message=f"unknown: {result.text}")
+    elif result.valid == "fail" and not is_expected:
+        _set_text(SubElement(case, "failure", message=result.text, type=group), lines)
+    else:
+        notes = ["failed, as the experiment expects"] if result.valid == "fail" else []
+        _set_text(SubElement(case, "system-out"), [*notes, result.text, *lines])
+
+
+def _set_text(element: Element, lines: Sequence[str]) -> None:
+    element.text = "\n".join(lines)

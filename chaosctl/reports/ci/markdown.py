@@ -1,0 +1,157 @@
+"""Render a run as Markdown, for a pull request or the summary of a CI job.
+
+    ## ✓ PASS: raft-election-leader-crash (as expected)
+
+    | Metric | Value | |
+    |---|---:|---|
+    | takeover-time | 0.103 s | threshold: at most 1 s |
+
+The report is a list of blocks, such as a paragraph or a table, with empty lines between them. The tested nodes write
+part of its text, so everything outside code blocks passes through `escape`.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from chaosctl.analysis.history.files.findings import BaselineComparison
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.reports import summary
+from chaosctl.reports.evidence import explain_checks
+from chaosctl.reports.facts import fact_rows, facts_of
+from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.sequence.text import diagram_lines
+from chaosctl.reports.story import story_of
+from chaosctl.reports.summary import ResultLine
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.terminal.timeline import legend, timeline
+
+TIMELINE_COLUMNS = 100
+"""A timeline of this width fits on a GitHub page without scrolling."""
+
+_MARKUP_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
+
+
+def render(run: StoredRun) -> str:
+    """Return the report.
+
+    If the results are worse than the baseline, which holds the saved results of earlier runs, that comes first. If the
+    run's own verdict is as expected, the regression is the only news, and the rest is left out.
+    """
+    if run.baseline is None or not run.is_worse:
+        return _render_run(run)
+    if run.verdict is not None and run.verdict.as_expected:
+        return render_baseline(run.baseline)
+    return f"{render_baseline(run.baseline)}\n{_render_run(run)}"
+
+
+def render_baseline(comparison: BaselineComparison) -> str:
+    """Return the section for a regression against the baseline."""
+    headings = tuple(heading.capitalize() for heading in baseline_text.COLUMNS)
+    table = [headings, ("---", "---:", "---:", "---:")]
+    table += [tuple(map(escape, row)) for row in baseline_text.table_rows(comparison)]
+    # A backtick in a command would end its code span, and cannot be escaped there.
+    steps = [f"- {step.purpose}: `{step.command.replace('`', '')}`" for step in baseline_text.next_steps(comparison)]
+    blocks = [
+        f"## {UNICODE.verdicts['fail']} FAIL: {escape(baseline_text.title(comparison))}",
+        escape(baseline_text.regression_summary(comparison)),
+        "\n".join(f"| {' | '.join(row)} |" for row in table),
+        *baseline_text.caveats_of(comparison),
+        "\n".join(steps),
+    ]
+    return "\n\n".join(blocks) + "\n"
+
+
+def escape(text: str) -> str:
+    """Escape the characters that have a meaning in Markdown or HTML."""
+    return _MARKUP_CHARACTER.sub(r"\\\1", text)
+
+
+def _render_run(run: StoredRun) -> str:
+    blocks = [
+        *_opening_blocks(run),
+        *_evidence_blocks(run),
+        *_timeline_blocks(run),
+        *_metric_blocks(run),
+        *_result_table("Thresholds", summary.threshold_lines(run)),
+        *_result_table("Checks", summary.check_lines(run)),
+        *_problem_blocks(run),
+    ]
+    return "\n\n".join(blocks) + "\n"
+
+
+def _opening_blocks(run: StoredRun) -> Iterator[str]:
+    """Yield the story of a run as blocks: a heading, paragraphs and tables."""
+    story = story_of(run)
+    sign = UNICODE.verdicts.get(story.verdict, "!")
+    yield f"## {sign} {story.label}: {escape(story.name)} ({story.expectation})"
+    sentences = [*story.reasons, f"Tested: {story.tested}"]
+    yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
+
+    if story.verdict == "fail" and (diagram := diagram_of(run)):
+        yield _code_block(diagram_lines(diagram, UNICODE, width=100))
+    if story.description:
+        yield escape(story.description)
+    yield "\n".join(["| Time | Fact |", "|---:|---|", *map(_table_row, fact_rows(run, facts_of(run)))])
+
+    if story.steps:
+        headings, *steps = map(_table_row, story.steps)
+        yield "\n".join([headings, "|---|---:|---|---|", *steps])
+    yield from map(escape, story.not_tried)
+
+    if story.metrics:
+        rows = [_table_row([metric.name, metric.value, metric.note]) for metric in story.metrics]
+        yield "\n".join(["| Metric | Value | |", "|---|---:|---|", *rows])
+
+
+def _table_row(cells: Iterable[str]) -> str:
+    return f"| {' | '.join(map(escape, cells))} |"
+
+
+def _result_table(title: str, results: list[ResultLine]) -> list[str]:
+    if not results:
+        return []
+    rows = [
+        f"| {UNICODE.verdicts.get(row.valid, '!')} {escape(row.valid)} | {escape(row.name)} | {escape(row.text)} |"
+        for row in results
+    ]
+    return ["\n".join([f"### {title}", "", "| | | |", "|---|---|---|", *rows])]
+
+
+def _timeline_blocks(run: StoredRun) -> list[str]:
+    rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, TIMELINE_COLUMNS, UNICODE)]
+    has_leader = run.recording.info.leader_event is not None
+    return ["### Timeline", _code_block([*rows, legend(UNICODE, has_leader=has_leader)])] if rows else []
+
+
+def _code_block(lines: Iterable[str]) -> str:
+    """Fence the lines. Three backticks in them are spaced out, because they would end the block early."""
+    text = "\n".join(lines).replace("```", "` ` `")
+    return f"```text\n{text}\n```"
+
+
+def _metric_blocks(run: StoredRun) -> list[str]:
+    phases, rows, notes = summary.metric_table(run, show_all=False)
+    if not rows:
+        return list(map(escape, notes))
+    head = [
+        f"### {summary.metrics_title(run).capitalize()}",
+        "",
+        f"| | {' | '.join(phases)} |",
+        "|---|" + "---:|" * len(phases),
+    ]
+    return ["\n".join([*head, *(_table_row([row.name, *row.values]) for row in rows)]), *map(escape, notes)]
+
+
+def _evidence_blocks(run: StoredRun) -> list[str]:
+    sections = []
+    for check in explain_checks(run, UNICODE):
+        heading = f"### {UNICODE.verdicts.get(check.valid, '!')} {escape(check.name)}: {escape(check.why)}"
+        sections.append("\n".join([heading, "", *(f"- {escape(line)}" for line in check.lines())]))
+    return sections
+
+
+def _problem_blocks(run: StoredRun) -> Iterator[str]:
+    items = [f"- {escape(problem)}" for problem in summary.problem_lines(run)]
+    if items:
+        yield "\n".join(["### Problems", "", *items])

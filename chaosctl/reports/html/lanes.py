@@ -1,0 +1,285 @@
+"""Draw a linearizability violation as a self-contained SVG, with one lane per client and one bar per operation.
+
+    c0  [1. write 1]  [2. write 2]
+    c1                              [read = 1]
+
+A history is linearizable if one order of its operations, consistent with their times, explains every answer. If there
+is none, the check reports a contradiction, with the longest valid order that it found. The bars are numbered in that
+order. One operation is "stuck": it cannot come next, because of those that are "involved". Above, the read is stuck,
+because the second write ended before it began. Tooltips give the state after each operation.
+
+Each operation has two rows in the history: its invocation and its completion. The horizontal axis shows the order of
+these rows, not time. So we can stretch a bar until its label fits, and the same operations still overlap.
+"""
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from html import escape
+from itertools import chain
+from typing import Literal, NamedTuple
+
+from chaosctl.analysis.checks.sentences import OPERATIONS_WITH_RESULT
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.files.findings import Counterexample
+from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME, Operation
+from chaosctl.reports.formatting import time_text
+from chaosctl.support.text import printable, printable_json
+
+MAX_OPERATIONS = 60
+
+MAX_LABEL_CHARS = 26
+"""The tooltip has the full text."""
+
+MAX_TITLE_CHARS = 160
+MAX_CLIENT_CHARS = 14
+
+
+# The layout, in pixels.
+LEFT = 110
+TOP = 46
+LANE_HEIGHT = 34
+BAR_HEIGHT = 24
+MIN_ROW_GAP = 22
+CHAR_WIDTH = 7
+LINE_HEIGHT = 18
+MARGIN = 10
+MIN_WIDTH = 760
+
+BarRole = Literal["stuck", "involved", "other"]
+
+BAR_COLOURS: dict[BarRole, tuple[str, str]] = {
+    "stuck": ("#c62828", "#ffffff"),
+    "involved": ("#ffd54f", "#1a1a1a"),
+    "other": ("#dfe3e8", "#1a1a1a"),
+}
+"""Background and text colour for each role of an operation in the contradiction."""
+
+FAULT_FILL = "#b39ddb"
+
+
+@dataclass(frozen=True)
+class Bar:
+    """One operation. `begin` and `end` are the positions of its two rows on the axis."""
+
+    begin: int
+    end: int | None
+    """None unless the operation succeeded. The bar then runs to the right edge."""
+    text: str
+    role: BarRole
+    tooltip: str
+
+    @property
+    def min_width(self) -> int:
+        """The width of the label, with a margin of one character on each side."""
+        return CHAR_WIDTH * (min(len(self.text), MAX_LABEL_CHARS) + 2)
+
+
+class FaultSpan(NamedTuple):
+    """A fault that was active from row `begin` to row `end`."""
+
+    name: str
+    begin: int
+    end: int
+
+
+@dataclass(frozen=True)
+class Picture:
+    """The content of a drawing: bars by client, faults, the time of each row, and legend lines."""
+
+    title: str
+    lanes: dict[str, list[Bar]]
+    faults: list[FaultSpan]
+    times_ns: list[int]
+    legend: list[str]
+
+    def row_xs(self) -> list[int]:
+        """Return the x coordinate of each row and of the right edge, spaced so that every label fits its bar."""
+        edge = len(self.times_ns)
+        bars_by_end: defaultdict[int, list[Bar]] = defaultdict(list)
+        for bar in chain.from_iterable(self.lanes.values()):
+            bars_by_end[edge if bar.end is None else bar.end].append(bar)
+        xs = [LEFT]
+        for row in range(1, edge + 1):
+            label_ends = [xs[bar.begin] + bar.min_width for bar in bars_by_end[row]]
+            xs.append(max([xs[-1] + MIN_ROW_GAP, *label_ends]))
+        return xs
+
+
+# What to draw.
+
+
+def picture_of(recording: Recording, contradiction: Counterexample, max_operations: int = MAX_OPERATIONS) -> Picture:
+    """Select and label the operations that show a contradiction."""
+    calls = _select_calls(list(_calls_until_contradiction(recording, contradiction)), contradiction, max_operations)
+    # The drawn rows get the positions 0, 1, 2, ... on the axis, so that the rows that are left out leave no gaps.
+    rows = {row.index: row for call in calls for row in (call.invoked, call.last)}
+    positions = {index: position for position, index in enumerate(sorted(rows))}
+    times_ns = [rows[index].time for index in positions]
+
+    lanes: dict[str, list[Bar]] = {}
+    for call in calls:
+        client = call.invoked.client or f"process {call.invoked.process}"
+        lanes.setdefault(client, []).append(_bar_of(call, contradiction, positions))
+
+    return Picture(
+        title=f"Operations on {contradiction.key}: no order explains the one in red",
+        lanes=lanes,
+        faults=list(_fault_spans(recording, times_ns)),
+        times_ns=times_ns,
+        legend=list(_legend(contradiction)),
+    )
+
+
+def _bar_of(call: Call, contradiction: Counterexample, positions: dict[int, int]) -> Bar:
+    """Return the bar of a call. `positions` maps a row's index in the history to its position on the axis."""
+    begin = positions[call.invoked.index]
+    end = positions[call.last.index] if call.last.type == "ok" else None
+    text = _operation_label(call.invoked, call.completed, contradiction.key)
+    role = _role(call.invoked, contradiction)
+    for number, effect in enumerate(contradiction.order, 1):
+        if effect.operation == call.invoked.index:
+            return Bar(begin, end, f"{number}. {text}", role, f"{text} leaves {effect.state}")
+    return Bar(begin, end, text, role, f"{text}, not in the last order that worked")
+
+
+def _legend(contradiction: Counterexample) -> Iterator[str]:
+    if contradiction.order:
+        yield f"Numbers: an order that explains the other operations. It ends with {contradiction.order[-1].state}."
+    if contradiction.instead:
+        yield f"The operation in red could have answered {' or '.join(contradiction.instead)}."
+    yield "Yellow: operations that contradict the one in red. Dashed: never answered."
+
+
+def _role(invoked: Operation, contradiction: Counterexample) -> BarRole:
+    if invoked.index == contradiction.stuck:
+        return "stuck"
+    return "involved" if invoked.index in contradiction.involved else "other"
+
+
+def _calls_until_contradiction(recording: Recording, contradiction: Counterexample) -> Iterator[Call]:
+    """Yield the operations that the contradiction names, as they stood at its last row (`until`).
+
+    The check did not look beyond that row. So an operation whose answer came later is drawn as unanswered.
+    """
+    indexes = {effect.operation for effect in contradiction.order} | {*contradiction.involved, contradiction.stuck}
+    for call in calls_of(recording):
+        if call.invoked.index in indexes and call.invoked.index <= contradiction.until:
+            yield call if call.last.index <= contradiction.until else call._replace(completed=None)
+
+
+def _select_calls(calls: list[Call], contradiction: Counterexample, max_operations: int) -> list[Call]:
+    """Choose the calls to draw: half are the latest involved in the contradiction, and half the latest overall."""
+    involved = [call for call in calls if call.invoked.index in {*contradiction.involved, contradiction.stuck}]
+    selected = {call.invoked.index for call in (*involved[-max_operations // 2 :], *calls[-max_operations // 2 :])}
+    return [call for call in calls if call.invoked.index in selected]
+
+
+def _fault_spans(recording: Recording, times_ns: Sequence[int]) -> Iterator[FaultSpan]:
+    """Yield each fault that was active between the first and the last drawn row. `times_ns` has their times.
+
+    A fault that began and ended between two rows is widened to one position, so that it stays visible.
+    """
+    for fault in fault_periods(recording, END_OF_TIME):
+        begin, end = bisect_left(times_ns, fault.start_ns), bisect_left(times_ns, fault.end_ns)
+        if begin < len(times_ns) and end > 0:
+            yield FaultSpan(fault.row.name or fault.row.kind, begin, max(end, begin + 1))
+
+
+def _operation_label(invoked: Operation, completed: Operation | None, key: str) -> str:
+    """Label an operation, omitting the key that all operations share."""
+    argument = _without_key(invoked.value, key)
+    label = invoked.f if argument is None else f"{invoked.f} {printable_json(argument)}"
+    if completed is None or completed.type != "ok":
+        return label
+    answer = _without_key(completed.value, key)
+    # The answer to a write only repeats its argument, so "write 1" says it all. A read becomes "read = 1".
+    if invoked.f not in OPERATIONS_WITH_RESULT and answer in (None, argument):
+        return label
+    return f"{invoked.f} = {printable_json(answer)}"
+
+
+def _without_key(value: object, key: str) -> object:
+    """Unwrap `[key, content]`. Any other value stays as it is."""
+    match value:
+        case [first, content] if str(first) == key:
+            return content
+        case _:
+            return value
+
+
+# The SVG.
+
+
+def draw(picture: Picture) -> str:
+    """Return the picture as SVG."""
+    xs = picture.row_xs()
+    width = max(MIN_WIDTH, xs[-1] + MIN_ROW_GAP)
+    bottom = TOP + LANE_HEIGHT * len(picture.lanes)
+    height = bottom + 30 + LINE_HEIGHT * len(picture.legend)
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
+        f'font-family="sans-serif" font-size="12" role="img">',
+        f'<rect width="{width}" height="{height}" fill="#ffffff"/>',
+        _svg_text(MARGIN, LINE_HEIGHT, picture.title, limit=MAX_TITLE_CHARS, weight="bold"),
+        *_draw_faults(picture, xs, bottom),
+        *_draw_lanes(picture, xs, width),
+        *_draw_axis(picture, xs, bottom),
+    ]
+    for number, line in enumerate(picture.legend, 2):  # The axis is line 1.
+        parts.append(_svg_text(MARGIN, bottom + LINE_HEIGHT * number, line, limit=width // CHAR_WIDTH))
+    return "\n".join([*parts, "</svg>"]) + "\n"
+
+
+def _draw_faults(picture: Picture, xs: list[int], bottom: int) -> Iterator[str]:
+    top = TOP - 22  # Room for the name above the first lane.
+    for name, begin, end in picture.faults:
+        left, right = xs[begin], xs[end]
+        yield (
+            f'<rect x="{left}" y="{top}" width="{right - left}" height="{bottom - top}" fill="{FAULT_FILL}" '
+            f'fill-opacity="0.3">{_tooltip(name)}</rect>'
+        )
+        yield _svg_text(left + 4, top + 12, name, limit=MAX_LABEL_CHARS, colour="#4527a0")
+
+
+def _draw_lanes(picture: Picture, xs: list[int], width: int) -> Iterator[str]:
+    for number, (client, bars) in enumerate(picture.lanes.items()):
+        top = TOP + LANE_HEIGHT * number
+        middle = top + LANE_HEIGHT // 2
+        yield f'<line x1="{LEFT}" y1="{middle}" x2="{width}" y2="{middle}" stroke="#9aa0a6"/>'
+        yield _svg_text(MARGIN, middle + 4, client, limit=MAX_CLIENT_CHARS)
+        yield from (_draw_bar(bar, top, xs) for bar in bars)
+
+
+def _draw_bar(bar: Bar, y: int, xs: list[int]) -> str:
+    left = xs[bar.begin] + 2
+    right = xs[-1 if bar.end is None else bar.end] - 2
+    fill, ink = BAR_COLOURS[bar.role]
+    dashes = ' stroke-dasharray="4 3"' if bar.end is None else ""
+    top = y + (LANE_HEIGHT - BAR_HEIGHT) // 2
+    return (
+        f'<g><rect x="{left}" y="{top}" width="{right - left}" height="{BAR_HEIGHT}" rx="4" fill="{fill}" '
+        f'stroke="#5f6368"{dashes}>{_tooltip(bar.tooltip)}</rect>'
+        f"{_svg_text(left + 5, top + 16, bar.text, limit=MAX_LABEL_CHARS, colour=ink)}</g>"
+    )
+
+
+def _draw_axis(picture: Picture, xs: list[int], bottom: int) -> Iterator[str]:
+    """Yield time labels, skipping those that would overlap."""
+    first_free_x = 0
+    for x, time_ns in zip(xs, picture.times_ns, strict=False):
+        if x >= first_free_x:
+            yield _svg_text(x, bottom + 14, time_text(time_ns), limit=12, colour="#5f6368")
+            first_free_x = x + 10 * CHAR_WIDTH
+
+
+def _svg_text(x: int, y: int, text: str, *, limit: int, colour: str = "#1a1a1a", weight: str = "normal") -> str:
+    bold = f' font-weight="{weight}"' if weight != "normal" else ""
+    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, limit))}</text>'
+
+
+def _tooltip(text: str) -> str:
+    return f"<title>{escape(printable(text))}</title>"

@@ -1,0 +1,1 @@
+"""The results of searches and of comparisons with a baseline, as text."""

@@ -1,0 +1,225 @@
+"""A comparison with a baseline as text: what got worse, by how much, and what to do next.
+
+    ✗ FAIL  crash is worse than its baseline
+      Availability fell from 98 % to 91 %.
+
+A baseline holds the results that an experiment had with several seeds, saved by `--save-baseline`. A comparison runs
+the same seeds with today's code. A change is a metric or a seed's verdict that now differs. A regression is a change
+for the worse that exceeds the experiment's `tolerance`, and that chance does not explain.
+
+`search/baseline.py` decides which changes are regressions, and lists the worst first. This module only words them. The
+Markdown, HTML and JUnit reports reuse the parts of this text.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.findings import BaselineChange, BaselineComparison
+from chaosctl.reports.commands import run_command
+from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, format_metric, join_nonempty
+from chaosctl.reports.symbols import Symbols
+from chaosctl.support.text import align_table, plural, printable, shell_argument
+
+MAX_METRICS = 10
+"""Metrics that are shown; --json has them all."""
+
+MAX_KEYS = 5
+"""Changed keys of the experiment file that are named."""
+
+COLUMNS = ("metric (median)", "baseline", "now", "change")
+
+
+class Row(NamedTuple):
+    """The cells of one metric, in the order of COLUMNS."""
+
+    metric: str
+    before: str
+    now: str
+    difference: str
+
+
+class NextStep(NamedTuple):
+    """A suggested next step: its purpose and the command."""
+
+    purpose: str
+    command: str
+
+
+def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = False) -> str:
+    """Return the text for a terminal. With `quiet`, return only the headline."""
+    headline = verdict_line(comparison, symbols)
+    if quiet:
+        return headline
+
+    caveats = [f"  {caveat}" for caveat in caveats_of(comparison)]
+    if not comparison.worse:
+        return "\n".join([headline, *_tolerated_lines(comparison), *caveats])
+
+    reason = f"  {regression_summary(comparison)}"
+    steps = [f"  {step.purpose}: {step.command}" for step in next_steps(comparison)]
+    return "\n".join([headline, reason, "", *table_lines(comparison), *caveats, "", *steps])
+
+
+def verdict_line(comparison: BaselineComparison, symbols: Symbols) -> str:
+    verdict = "fail" if comparison.worse else "pass"
+    return f"{symbols.verdicts[verdict]} {verdict.upper()}  {title(comparison)}"
+
+
+def title(comparison: BaselineComparison) -> str:
+    """Return the result in a sentence without its full stop."""
+    return f"{printable(comparison.experiment)} is {'worse' if comparison.worse else 'not worse'} than its baseline"
+
+
+def regression_summary(comparison: BaselineComparison, *, without_table: bool = False) -> str:
+    """Describe the most important regression, and count the metrics that got worse.
+
+    The count is a total, which matches the table that follows. With `without_table`, it counts only the other metrics.
+    """
+    main_regression = _main_regression(comparison)
+    metrics = _metric_regressions(comparison)
+    other_count = sum(change is not main_regression for change in metrics)
+
+    text = _regression_sentence(main_regression)
+    if without_table and other_count:
+        text += f" {other_count} other {plural(other_count, 'metric')} got worse."
+    elif len(metrics) > 1:
+        text += f" In total, {len(metrics)} metrics got worse."
+    return text
+
+
+def table_lines(comparison: BaselineComparison) -> list[str]:
+    """Return the regressed metrics as indented lines below their headings."""
+    return [f"  {line}" for line in align_table([COLUMNS, *table_rows(comparison)])]
+
+
+def table_rows(comparison: BaselineComparison) -> list[Row]:
+    """Return one row per regressed metric, the worst first."""
+    return [
+        Row(
+            metric=_metric_label(change),
+            before=_format_value(change.before, change.unit),
+            now=_format_value(change.now, change.unit),
+            difference=_format_difference(change),
+        )
+        for change in _metric_regressions(comparison)[:MAX_METRICS]
+    ]
+
+
+def caveats_of(comparison: BaselineComparison) -> list[str]:
+    """Return notes on omitted metrics, and on edits to the experiment that were not compared."""
+    notes = []
+    omitted = len(_metric_regressions(comparison)) - MAX_METRICS
+    if omitted > 0:
+        notes.append(f"{omitted} more {plural(omitted, 'metric')} got worse: --json shows all.")
+    if comparison.not_compared:
+        keys = ", ".join(comparison.not_compared[:MAX_KEYS])
+        if len(comparison.not_compared) > MAX_KEYS:
+            keys += ", ..."
+        notes.append(f"The file has changed since the baseline was saved: {printable(keys)}.")
+        notes.append("These changes were not compared. Today's code ran the experiment as it was saved.")
+    if any(key.startswith("expect") for key in comparison.not_compared):
+        notes.append("Verdicts were not compared, because [expect] has changed.")
+    return notes
+
+
+def next_steps(comparison: BaselineComparison) -> list[NextStep]:
+    """Return the commands that help to understand the change, or to accept it."""
+    change = _main_regression(comparison)
+    rerun = run_command(comparison.file, "--simulate", "--seed", str(change.seed), results=Path(comparison.results))
+    accept = f"chaosctl report --save-baseline {shell_argument(comparison.file)}"
+    return [
+        NextStep(_purpose_of_rerun(change), rerun),
+        NextStep("If you intended this change, save and commit a new baseline", accept),
+    ]
+
+
+def _purpose_of_rerun(change: BaselineChange) -> str:
+    """Say what the suggested run shows. It may pass although a metric got worse."""
+    if change.what == "verdict":
+        return "To see this verdict"
+    if change.seed_before is None or change.seed_now is None:
+        return f"To see a run with this {_metric_label(change)}"
+    before = _format_value(change.seed_before, change.unit)
+    now = _format_value(change.seed_now, change.unit)
+    return f"To see the largest change of {_metric_label(change)} ({before} to {now})"
+
+
+def _main_regression(comparison: BaselineComparison) -> BaselineChange:
+    """Return the change that a reader should know first: a verdict, availability, or else what changed most."""
+    regressions = _regressions(comparison)
+    for change in regressions:
+        if change.what in ("verdict", "availability") and not change.side:
+            return change
+    return regressions[0]
+
+
+def _metric_regressions(comparison: BaselineComparison) -> list[BaselineChange]:
+    return [change for change in _regressions(comparison) if change.what != "verdict"]
+
+
+def _regressions(comparison: BaselineComparison) -> list[BaselineChange]:
+    """Return one regression per metric, the worst first.
+
+    A metric often gets worse several times over: in the whole run, during the faults, and on one side of a partition.
+    We keep the change of the whole run if there is one, and otherwise the worst.
+    """
+    worse = [change for change in comparison.changes if change.is_worse]
+    of_whole_run = [change for change in worse if change.phase == "all" and not change.side]
+    by_metric: dict[str, BaselineChange] = {}
+    for change in of_whole_run + worse:  # The first change of each metric wins.
+        by_metric.setdefault(change.what, change)
+    return [change for change in worse if by_metric[change.what] is change]
+
+
+def _regression_sentence(change: BaselineChange) -> str:
+    if change.what == "verdict":
+        return f"The verdict of seed {change.seed} {printable(change.why)}."
+    name = _metric_label(change).capitalize()
+    if change.before is None or change.now is None:
+        return f"{name}: {printable(change.why)}."
+    verb = "fell" if change.now < change.before else "rose"
+    before = _format_value(change.before, change.unit)
+    now = _format_value(change.now, change.unit)
+    return f"{name} {verb} from {before} to {now}."
+
+
+def _format_value(value: float | None, unit: str) -> str:
+    """Format a value with three significant digits."""
+    return format_metric(None if value is None else float(f"{value:.3g}"), unit)
+
+
+def _metric_label(change: BaselineChange) -> str:
+    """Return a label such as "availability (during faults, minority side)"."""
+    phase = "" if change.phase == "all" else PHASE_LABELS.get(change.phase, change.phase)
+    scope = join_nonempty(", ", phase, SLICE_LABELS.get(change.side, change.side))
+    return printable(f"{change.what} ({scope})" if scope else change.what)
+
+
+def _format_difference(change: BaselineChange) -> str:
+    """Format a change in percentage points for a share, otherwise in percent of the baseline."""
+    if change.before is None or change.now is None:
+        return printable(change.why)
+    difference = change.now - change.before
+    if change.unit == "share":
+        return f"{100 * difference:+.3g} points"
+    if change.before == 0:
+        return "was 0"
+    return f"{100 * difference / abs(change.before):+.3g} %"
+
+
+def _tolerated_lines(comparison: BaselineComparison) -> Iterator[str]:
+    """Yield lines for the changes that are not regressions."""
+    if comparison.changes:
+        yield "  These metrics changed, but within the tolerance or for the better:"
+    for change in comparison.changes[:MAX_METRICS]:
+        if change.why:
+            text = printable(change.why)
+        else:
+            text = f"{_format_value(change.before, change.unit)} before, {_format_value(change.now, change.unit)} now"
+        if change.spread:
+            low, high = (_format_value(end, change.unit) for end in change.spread)
+            text += f". Chance explains this: the seeds of the baseline gave {low} to {high}"
+        yield f"    {_metric_label(change)}: {text}"
+    if len(comparison.changes) > MAX_METRICS:
+        yield f"    {len(comparison.changes) - MAX_METRICS} more changes: --json shows them."

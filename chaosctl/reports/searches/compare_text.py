@@ -1,0 +1,401 @@
+"""Render the result of `chaosctl compare`, which runs several variants of an experiment with the same seeds.
+
+    ✓ AS EXPECTED  2 variants of raft-election-leader-crash; 2 seeds each, simulation
+
+    nodes                            3          5
+    verdict                       pass       pass
+    during faults
+      availability in 0.5 s     57.5 %       72 %
+    whole run
+      takeover-time            0.141 s   0.0996 s
+
+Each variant is a column, and each value is the median over the seeds. This is the short table. The detailed table
+(`--all`) adds verdict counts, and each column's difference from the first with a confidence interval.
+
+A metric is measured for each phase: before, during and after the faults, and the whole run. It may be split further by
+side of a partition, by outcome or by operation. Each such measurement is a slice (`ComparedMetric`), and can get a row.
+
+This module chooses the rows and formats their cells, for text and Markdown. `compare_table.py` aligns them.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from textwrap import wrap
+
+from chaosctl.analysis.history.files.search_documents import (
+    ColumnSummary,
+    ColumnValue,
+    ComparedMetric,
+    CompareDocument,
+    label_text,
+)
+from chaosctl.reports.ci.markdown import escape
+from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, Headline, format_metric, with_deadline
+from chaosctl.reports.searches.compare_table import Cell, Row, table_lines
+from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable
+
+CLIENT_METRICS = (
+    "availability",
+    "latency-p50",
+    "latency-p95",
+    "throughput",
+    "longest-unavailability",
+    "recovery-time",
+    "lost-writes",
+    "stale-reads",
+    "convergence-time",
+)
+"""Metrics from the clients' history. Every table has those that were measured, whatever the system."""
+
+INTERNAL_METRICS = (
+    "conflicting-writes",
+    "damaging-writes",
+    "tasks-repeated",
+    "in-doubt-time",
+    "takeover-time",
+    "messages-per-operation",
+)
+"""Metrics that need a view into the system. The short table has them only if the variants differ in them."""
+
+METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
+"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
+
+VERDICT_AND_LABEL = {
+    ExitCode.PASSED: ("pass", "AS EXPECTED"),
+    ExitCode.UNKNOWN: ("unknown", "UNKNOWN"),
+    ExitCode.RUN_ERROR: ("fail", "RUN ERROR"),
+    ExitCode.INTERRUPTED: ("fail", "INTERRUPTED"),
+    ExitCode.REGRESSED: ("fail", "NOT AS EXPECTED"),
+}
+"""For each exit code, the verdict whose sign the headline shows, and its words."""
+
+MAX_NAMED_EXPERIMENTS = 3
+"""Experiments that the first line names; the columns name them all."""
+
+MIN_CHANGE_AS_FACTOR = 10
+"""A rise by this multiple of the first column's value, which is 1000 %, or by more is shown as a factor."""
+
+# `--metric` shows the slices for these sides of a partition and these outcomes. Only `--json` has those by operation.
+SIDES = {"majority", "minority"}
+OUTCOMES = {"ok", "fail", "info"}
+
+
+LEGEND = (
+    "Each value is the median of the seeds. Changes are relative to the first column; [ ] is their 95 % confidence"
+    " interval. Better and worse: significant at the 5 % level. [n]: only n seeds have a value. >=: lasted to the end"
+    " of the run. For each phase and side of a metric, use --metric NAME."
+)
+DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
+
+
+def render(
+    document: CompareDocument,
+    symbols: Symbols,
+    width: int,
+    metrics: Collection[str] = (),
+    *,
+    details: bool = False,
+) -> str:
+    """Return the text. If `metrics` are given, show all their slices instead of the default metrics."""
+    table = list(detailed_rows(document, symbols, metrics) if details else short_rows(document, metrics))
+    labels = [column["label"] for column in document["columns"]]
+    lines = [str(headline(document, symbols))]
+    lines += table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
+
+    legend = LEGEND if details else f"{short_legend(document, table)} {DETAILS_HINT}"
+    lines.append("")
+    for paragraph in (legend, *column_notes(document)):
+        lines += wrap(paragraph, width, subsequent_indent="  ")
+    return "\n".join(line.rstrip() for line in lines)
+
+
+def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *, details: bool = False) -> str:
+    """Return the comparison as one Markdown table. The arguments are those of `render`."""
+    headings = [escape(printable(label_text(column["label"]))) for column in document["columns"]]
+    table = list(detailed_rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
+    lines = [f"**{escape(str(headline(document, UNICODE)))}**", ""]
+    lines += [f"| | {' | '.join(headings)} |", "|---|" + "---:|" * len(headings)]
+    for row in table:
+        if row.cells:
+            label = f"{row.section}, {row.label}" if row.section else row.label
+            cells = " | ".join(escape(cell.text) for cell in row.cells)
+            lines.append(f"| {escape(label)} | {cells} |")
+    legend = LEGEND if details else short_legend(document, table)
+    return "\n".join([*lines, "", escape(legend), *(f"\n- {escape(why)}" for why in column_notes(document))])
+
+
+# The text around the table.
+
+
+def headline(document: CompareDocument, symbols: Symbols) -> Headline:
+    """Return one line with the overall result and the subject of the comparison."""
+    verdict, label = VERDICT_AND_LABEL[ExitCode(document["exit_code"])]
+    names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
+    column_count = len(document["columns"])
+    if len(names) > MAX_NAMED_EXPERIMENTS:
+        experiments = f"{len(names)} experiments"
+    elif len(names) == 1 and column_count > 1:
+        experiments = f"{column_count} variants of {names[0]}"
+    else:
+        experiments = ", ".join(names)
+
+    seeds = "1 seed" if document["seeds"] == 1 else f"{document['seeds']} seeds each"
+    slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
+    subject = f"{experiments}; {seeds}, {printable(document['runtime'])}{slower}"
+    return Headline(verdict, f"{symbols.verdicts[verdict]} {label}", subject)
+
+
+def column_notes(document: CompareDocument) -> Iterator[str]:
+    """Yield notes for each column: an example of every verdict other than pass, disturbed runs, and worker crashes."""
+    for column in document["columns"]:
+        label = printable(label_text(column["label"]))
+        for verdict, example in column["why"].items():
+            if verdict != "pass":
+                yield f"{label}: {verdict}, seed {example['seed']}: {printable(example['why'])}"
+        if count := column["disturbed"]:
+            yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
+        if crashes := column["died"]:
+            seed, reason = next(iter(crashes.items()))
+            yield f"{label}: {len(crashes)} seeds ended their worker process, first seed {seed}: {printable(reason)}"
+
+
+def short_legend(document: CompareDocument, table: Sequence[Row]) -> str:
+    """Explain the notation that occurs in the short table."""
+    cells = [cell for row in table for cell in row.cells]
+    notes = []
+    if document["seeds"] > 1:
+        notes.append(f"Each value is the median of {document['seeds']} seeds.")
+    if any(cell.is_missing for cell in cells):
+        notes.append("-: not measured.")
+    if any(cell.is_partial for cell in cells):
+        notes.append("[n]: only n seeds have a value.")
+    if any(cell.is_lower_bound for cell in cells):
+        notes.append(">=: a lower bound.")
+    return " ".join(notes)
+
+
+# Which metrics get a row.
+
+
+def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Iterator[ComparedMetric]:
+    """Select the measurements to show: all slices of `metrics`, or else the main slices of the usual metrics.
+
+    The usual ones include those that the experiments highlight, because their descriptions say to look at them.
+    """
+    metric_slices = document["metrics"]
+    if metrics:
+        for metric_slice in metric_slices:
+            if metric_slice["metric"] in metrics and set(metric_slice["slice"]) <= SIDES | OUTCOMES:
+                yield metric_slice
+    else:
+        for metric in dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]]):
+            yield from _main_slices(metric, metric_slices)
+
+
+def is_worth_showing(metric_slice: ComparedMetric) -> bool:
+    """Return whether a metric is worth a row: it is a common one, its medians differ, or there is only one column."""
+    medians = [_median(value) for value in metric_slice["values"]]
+    if all(median is None for median in medians):
+        return False
+    return metric_slice["metric"] in CLIENT_METRICS or len(set(medians)) > 1 or len(medians) == 1
+
+
+def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
+    """Yield a metric's total in its main phase. Availability also has each side of a partition."""
+    candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
+    has_faults = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
+    phase = "faults" if has_faults and metric in METRICS_SHOWN_DURING_FAULTS else "all"
+    for metric_slice in candidates:
+        is_total = not metric_slice["slice"]
+        is_availability_of_side = metric == "availability" and set(metric_slice["slice"]) <= SIDES
+        if metric_slice["phase"] == phase and (is_total or is_availability_of_side):
+            yield metric_slice
+
+
+def _median(value: ColumnValue | None) -> float | None:
+    return None if value is None else value["median"]
+
+
+# The short table.
+
+
+def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[Row]:
+    """Yield the rows of the short table: the verdicts, then one row per metric."""
+    columns = document["columns"]
+    verdicts = [_verdict_cell(column) for column in columns]
+    yield Row("verdict", tuple(verdicts))
+    if any(_verdict_counts(column).keys() != {"pass"} for column in columns):
+        yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
+
+    metric_slices = list(select_metrics(document, metrics))
+    if not metrics:
+        metric_slices = [
+            one for one in metric_slices if one["metric"] in document["highlight"] or is_worth_showing(one)
+        ]
+    for phase, title in PHASE_LABELS.items():
+        in_phase = [metric_slice for metric_slice in metric_slices if metric_slice["phase"] == phase]
+        if in_phase:
+            yield Row(title)
+        for metric_slice in in_phase:
+            label = _short_label(metric_slice, columns)
+            cells = (_median_cell(value, metric_slice["unit"], document["seeds"]) for value in metric_slice["values"])
+            yield Row(label, tuple(cells), title)
+
+
+def _short_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) -> str:
+    """Return "availability in 0.5 s" or "availability, minority side"."""
+    metric = printable(metric_slice["metric"])
+    if not metric_slice["slice"]:
+        return with_deadline(metric, {column["deadline"] for column in columns})
+    slices = [SLICE_LABELS.get(part, printable(part)) for part in metric_slice["slice"]]
+    return ", ".join([metric, *slices])
+
+
+def _verdict_cell(column: ColumnSummary) -> Cell:
+    """Show a column's verdict, or a count per verdict if the seeds disagree."""
+    counts = _verdict_counts(column)
+    if not counts:
+        return Cell("-", is_missing=True)
+    if len(counts) == 1:
+        return Cell(next(iter(counts)))
+    return Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
+
+
+def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
+    labels = {"broken": "run error"}
+    return {labels.get(verdict, verdict): count for verdict, count in column["verdicts"].items() if count}
+
+
+# The detailed table.
+
+
+def detailed_rows(document: CompareDocument, symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
+    """Yield the rows of the detailed table."""
+    columns = document["columns"]
+    yield from _verdict_rows(columns)
+    yield from _failed_check_rows(columns)
+    yield Row("expected", tuple(_expectation_cell(column, symbols) for column in columns))
+
+    deadlines = {column["deadline"] for column in columns}
+    by_metric: dict[str, list[ComparedMetric]] = {}
+    for metric_slice in select_metrics(document, metrics):
+        by_metric.setdefault(metric_slice["metric"], []).append(metric_slice)
+    for metric, metric_slices in by_metric.items():
+        yield from _metric_rows(metric_slices, with_deadline(printable(metric), deadlines), document["seeds"])
+
+
+def _verdict_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
+    title = "verdicts (seeds)"
+    yield Row(title)
+    for verdict in ("pass", "fail", "unknown", "broken"):
+        counts = [column["verdicts"].get(verdict, 0) for column in columns]
+        if any(counts):
+            yield Row(verdict, tuple(Cell(str(count)) for count in counts), title)
+
+
+def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
+    """Yield in how many seeds each check failed. A column in which it was never decided has "-", not 0."""
+    title = "failed checks (seeds)"
+    violated = dict.fromkeys(check for column in columns for check in column["violated"])
+    if violated:
+        yield Row(title)
+    for check in violated:
+        counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
+        yield Row(printable(check), tuple(map(Cell, counts)), title)
+
+
+def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
+    """Show the expected verdict, and a sign for whether the column met it."""
+    verdict, _label = VERDICT_AND_LABEL[ExitCode(column["exit_code"])]
+    return Cell(f"{column['expected']} {symbols.verdicts[verdict]}")
+
+
+def _metric_rows(metric_slices: Sequence[ComparedMetric], metric: str, seeds: int) -> Iterator[Row]:
+    """Yield one row for a metric with a single measurement, or else a section with a row for each."""
+    is_section = len(metric_slices) > 1
+    if is_section:
+        yield Row(metric)
+    for metric_slice in metric_slices:
+        cells = tuple(detailed_cell(value, metric_slice["unit"], seeds) for value in metric_slice["values"])
+        if is_section:
+            label = ", ".join([PHASE_LABELS.get(metric_slice["phase"], metric_slice["phase"]), *metric_slice["slice"]])
+            yield Row(printable(label), cells, section=metric)
+        else:
+            yield Row(printable(metric), cells)
+
+
+# Cells.
+
+
+def detailed_cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
+    """Format one column's value of a metric, with its difference. `seeds` is the number of seeds that ran."""
+    median = _median_cell(value, unit, seeds)
+    if value is None or "difference" not in value:
+        return median
+    return replace(
+        median,
+        difference=_format_difference(value, unit),
+        interval=_format_interval(value, unit),
+        rating=value["rating"],
+    )
+
+
+def _median_cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
+    if value is None:
+        return Cell("-", is_missing=True)
+    is_partial = value["seeds"] < seeds
+    prefix = ">= " if value["at_least"] else ""
+    suffix = f" [{value['seeds']}]" if is_partial else ""
+    text = prefix + _format_value(value["median"], unit) + suffix
+    return Cell(text, is_partial=is_partial, is_lower_bound=value["at_least"])
+
+
+def _format_interval(value: ColumnValue, unit: str) -> str:
+    """Format the confidence interval of a difference in the metric's unit, or in percentage points for a share.
+
+    The difference itself is shown in percent of the first column's median, but its interval is not. That median is
+    uncertain too. If it is 10 ms and the interval reaches -12 ms, the latency would seem to fall by an impossible
+    120 %.
+    """
+    if value["interval"] is None or not value["difference"]:
+        return ""
+    if unit == "share":
+        low, high = (_format_signed(100 * end) for end in value["interval"])
+    else:
+        low, high = (f"{end:+.3g}" if abs(end) < 1000 else f"{end:+,.0f}" for end in value["interval"])
+    return f"[{low} {high}]"
+
+
+def _format_difference(value: ColumnValue, unit: str) -> str:
+    """Format a column's difference from the first column.
+
+    A share differs by percentage points, "-7.0pp". Other metrics differ by percent, "+25%", or by a factor, "x12", if
+    that is large. If the first column has 0, there is no percentage, and the difference keeps its unit.
+    """
+    difference = value["difference"]
+    if not difference:
+        return "="
+    if unit == "share":
+        return f"{_format_signed(100 * difference)}pp"
+    first_median = value["median"] - difference
+    if first_median == 0:
+        return f"+{_format_value(difference, unit)}"
+    if difference / first_median >= MIN_CHANGE_AS_FACTOR:
+        return f"x{value['median'] / first_median:,.0f}"
+    return f"{_format_signed(100 * difference / first_median)}%"
+
+
+def _format_signed(number: float) -> str:
+    """Format a change with its sign, and with one decimal if it rounds to less than 10."""
+    if abs(number) < 0.05:
+        return "~0"
+    return f"{number:+.1f}" if abs(number) < 9.95 else f"{number:+,.0f}"
+
+
+def _format_value(value: float, unit: str) -> str:
+    """Format a value with three significant digits. Shares keep their usual precision."""
+    if unit == "share":
+        return format_metric(value, unit)
+    return format_metric(float(f"{value:.3g}") if abs(value) < 1000 else round(value), unit)

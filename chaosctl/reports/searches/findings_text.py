@@ -1,0 +1,94 @@
+"""Render what `chaosctl explore` found in an application, such as a shop with an API, a database and a worker.
+
+`explore` repeats one request, with a fault at each of its messages in turn. A finding is one bug: a symptom, the faults
+that caused it, and an experiment file that repeats it. This sample is shortened:
+
+    ✗ FAIL  shop-dual-write  (expected pass)
+      "order" happened without "payment". 5 faults caused this.
+      chaosctl tried 53 of 53 faults at 21 messages in 308 s.
+
+    ✗ "order" happened without "payment".
+      Fault: reset at db -> api: answer to COMMIT (INSERT orders) [order]
+
+               api                        db
+      1.204 s  ├─ COMMIT (INSERT orders) ►│
+      1.206 s  │✗─────────────────────────┤ answer to COMMIT (INSERT orders) (connection reset)
+
+The report ends with what was not tested. The HTML page reuses the sentences of this text.
+"""
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from textwrap import fill
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.files.exploration import ApplicationExploration, Finding
+from chaosctl.reports.commands import rerun_command
+from chaosctl.reports.formatting import Headline, search_headline
+from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.sequence.text import diagram_lines
+from chaosctl.reports.symbols import Symbols
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable
+
+# The text lists only this many of each. explore.json has them all.
+MAX_OTHER_FAULTS = 3
+MAX_GAPS = 8
+
+
+def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, width: int) -> str:
+    """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
+    lines = [str(headline(exploration, symbols)), *_wrap_indented(summary(exploration), width)]
+    for finding in exploration.findings:
+        diagram = diagram_of_request(finding.flow_in(folder))
+        lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
+        # The messages below are those of the first fault. `explanation` lists the other faults.
+        lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
+        lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
+        lines += _wrap_indented(explanation(finding), width)
+        lines.append(f"  Next: {command(finding)}")
+
+    lines += ["", "Not tested"]
+    lines += _wrap_indented([*_truncate(exploration.gaps, MAX_GAPS), *exploration.not_tested], width)
+    return "\n".join([*lines, "", printable(str(folder))])
+
+
+def headline(exploration: ApplicationExploration, symbols: Symbols) -> Headline:
+    expected = printable(exploration.expected)
+    is_expected = exploration.exit_code == ExitCode.PASSED
+    return search_headline(exploration.verdict, exploration.experiment, expected, symbols, is_expected=is_expected)
+
+
+def summary(exploration: ApplicationExploration) -> Iterator[str]:
+    """Yield the sentences below the headline."""
+    yield exploration.why
+    faults = count_text(exploration.planned, "fault")
+    messages = count_text(exploration.messages, "message")
+    yield f"chaosctl tried {exploration.tried} of {faults} at {messages} in {exploration.wall_s:.0f} s."
+
+
+def explanation(finding: Finding) -> Iterator[str]:
+    """Yield the sentences below the messages of a finding."""
+    yield finding.observed
+    if finding.repeated:
+        yield f"Repeated alone on new servers: {finding.reproduced} of {finding.repeated} went wrong."
+    yield finding.why
+    if others := finding.faults[1:]:
+        yield f"The same happened with {count_text(len(others), 'other fault')}:"
+        yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
+
+
+def command(finding: Finding) -> str:
+    """Return the command that runs the regression test of a finding."""
+    return rerun_command(finding.file)
+
+
+def _truncate(lines: list[str], limit: int) -> list[str]:
+    """Keep the first `limit` lines, and replace the rest by a note that counts them."""
+    if len(lines) <= limit + 1:  # The note would take as much room as the one line that it replaces.
+        return lines
+    return [*lines[:limit], f"{len(lines) - limit} more in explore.json"]
+
+
+def _wrap_indented(sentences: Iterable[str], width: int) -> list[str]:
+    return [fill(printable(text), width, initial_indent="  ", subsequent_indent="    ") for text in sentences]

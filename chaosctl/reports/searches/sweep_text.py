@@ -1,0 +1,253 @@
+"""Render the result of `chaosctl sweep`, which runs one experiment with many seeds.
+
+    ✓ PASS  raft-election-leader-crash  (as expected)
+      0 of 3 seeds failed. The failure rate is below 63 % (95 % confidence).
+      Median run: 1 fault, 147 lost messages, 2 new leaders
+
+    metrics                         min           p5       median          p95          max
+    availability                87.55 %      87.55 %      87.86 %      88.23 %      88.23 %
+
+Seeds that did not pass are listed above the metrics, grouped by their reason. A seed is "broken" if an error ended its
+run, and has "died" if it crashed the worker process that ran it. With `--swarm`, each seed also draws its own faults
+and options.
+
+Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
+majority side of a partition. The phase "all" is the whole run.
+
+This module also renders a sweep's progress line, and the result of `--check-determinism`, which runs each seed twice.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from textwrap import fill, wrap
+from typing import Any
+
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDocument
+from chaosctl.experiment.values import toml_text
+from chaosctl.reports.formatting import Headline, format_metric, search_headline
+from chaosctl.reports.searches.compare_text import CLIENT_METRICS, INTERNAL_METRICS
+from chaosctl.reports.symbols import Symbols
+from chaosctl.support.text import plural, printable, shell_argument
+
+QUANTILES = ("min", "p5", "median", "p95", "max")
+
+NARROW_QUANTILES = ("min", "median", "max")
+"""The columns of the metrics table if not all fit."""
+
+CELL_WIDTH = 13
+NARROW_CELL_WIDTH = 11
+
+MAX_REASONS = 8
+"""Groups of unknown seeds, or of run errors, that the text lists."""
+
+MAX_SEEDS = 10
+"""Seeds that the text names for each group."""
+
+
+def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
+    """Return the report, wrapped to about `width` columns."""
+    return "\n".join(
+        [
+            str(headline(document, symbols)),
+            *(f"  {line}" for line in [*summary(document), tested_line(document), *coverage(document)]),
+            *_failure_lines(document, width),
+            *_reason_lines("seeds that could not be run", document["broken"], width),
+            *_worker_crashes(document["died"], width),
+            *_reason_lines("unknown", document["unknown"], width),
+            *_metrics_table(document["metrics"], width),
+        ]
+    )
+
+
+def render_determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
+    """Return the report of `--check-determinism`: how many seeds were repeatable, and the first difference."""
+    differences = document["differ"]
+    name = printable(document["experiment"])
+    if differences:
+        verdict = "fail"
+    elif document["seeds"]:
+        verdict = "pass"
+    else:
+        verdict = "unknown"
+
+    agreement = f"{document['seeds'] - len(differences):,} of {document['seeds']:,} seeds gave the same result twice"
+    lines = [f"{symbols.verdicts[verdict]} {verdict.upper()}  {name}: {agreement}"]
+    if differences:
+        first = differences[0]
+        lines.append(f"  seed {first['seed']} first differs in {printable(first['place'])}")
+        lines += [f"    {title:<7} {printable(first[title], width - 12)}" for title in ("before", "first", "second")]
+        lines.append(f"  seeds that differ: {', '.join(str(entry['seed']) for entry in differences[:MAX_SEEDS])}")
+    return "\n".join(lines)
+
+
+def progress_line(experiment: str, counts: Mapping[str, int], seeds_per_s: float, simulated_s_per_s: float) -> str:
+    """Return one line for the progress display. `counts` maps labels to numbers."""
+    totals = ", ".join(f"{count:,} {what}" for what, count in counts.items())
+    return f"{experiment}: {totals}; {seeds_per_s:,.1f} seeds/s, {simulated_s_per_s:,.0f} simulated s per second"
+
+
+def headline(document: SweepDocument, symbols: Symbols) -> Headline:
+    verdict = _overall_verdict(document)
+    is_expected = document["as_expected"]
+    return search_headline(verdict, document["experiment"], document["expected"], symbols, is_expected=is_expected)
+
+
+def summary(document: SweepDocument) -> Iterator[str]:
+    """Yield the sentences below the headline: the failure rate, and any reasons for an unknown verdict."""
+    failures = f"{document['failed']:,} of {document['seeds']:,} seeds failed."
+    if document["rate_between"]:
+        low, high = map(_format_rate, document["rate_between"])
+        yield f"{failures} The failure rate is between {low} and {high} (95 % confidence)."
+    elif document["rate_below"] is not None:
+        yield f"{failures} The failure rate is below {_format_rate(document['rate_below'])} (95 % confidence)."
+    else:
+        yield failures
+
+    for reason in document["unknown_reasons"]:
+        yield f"No verdict: {printable(reason)}."
+    if document["is_interrupted"]:
+        yield "Interrupted. To resume, run the same command again."
+
+
+def tested_line(document: SweepDocument) -> str:
+    """Name the system under test, the runtime and the seeds."""
+    seeds = f"seeds from {document['first_seed']}"
+    if document["swarm"]:
+        seeds += " with random faults"
+    if document["earlier"]:
+        seeds += f", {document['earlier']:,} of them earlier"  # This sweep resumed an interrupted one.
+    speed = document["seeds_per_s"]
+    if speed is not None and speed >= 0.1:  # One decimal cannot show less.
+        seeds += f", {speed:,.1f} seeds per second"
+    return f"Tested: {printable(document['system'])}, {document['runtime']}, {seeds}"
+
+
+def coverage(document: SweepDocument) -> Iterator[str]:
+    """Describe what the seeds exercised: their swarm choices, the median run, and events that never happened."""
+    if document["choices"] and document["swarm"]:
+        choices = (f"{key} = {' or '.join(map(toml_text, values))}" for key, values in document["choices"].items())
+        yield f"Each seed chose: {printable('; '.join(choices))}"
+    elif document["choices"]:
+        yield "The table [swarm] of the file had no effect. It needs --swarm."
+
+    medians = document["medians"]
+    if medians["hit"] is None:  # No seed finished.
+        return
+    # "hit" counts the faults that had an effect.
+    nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
+    counts = []
+    for field, noun in nouns.items():
+        if median := medians[field]:
+            counts.append(f"{median:g} {plural(median, noun)}")
+    yield f"Median run: {', '.join(counts) or 'no fault'}"
+
+    # A protocol names rare events that should happen in some seeds. If one never did, the sweep has not tested it.
+    missing_events = [printable(name) for name, event in document["sometimes"].items() if not event["seeds"]]
+    if missing_events and document["swarm"]:
+        yield f"Never happened: {', '.join(missing_events)}"
+
+
+def main_metrics(metrics: Collection[str]) -> list[str]:
+    """Select the whole-run keys of the default metrics, in display order."""
+    keys = [f"{metric}/all" for metric in CLIENT_METRICS + INTERNAL_METRICS]
+    return [key for key in keys if key in metrics]
+
+
+def is_shown_in_html(key_text: str) -> bool:
+    """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
+    key = MetricKey.parse(key_text)
+    if key.phase != "all":
+        return key.phase == "faults" and key.slices in (("majority",), ("minority",))
+    if key.metric == "operations":
+        return len(key.slices) == 1  # Operations are always split by outcome.
+    return not key.slices
+
+
+def is_always_zero(metric: Mapping[str, Any]) -> bool:
+    """Return whether a metric was 0 with every seed. It then gets no row."""
+    return all(metric[quantile] == 0 for quantile in QUANTILES)
+
+
+def zeros_note(metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str]) -> str:
+    """Name those of the metrics `keys` that get no row, or return ""."""
+    labels = [metric_label(key) for key in keys if is_always_zero(metrics[key])]
+    return f"Zero with every seed: {', '.join(labels)}." if labels else ""
+
+
+def metric_label(key_text: str) -> str:
+    """Turn a key such as "availability/faults/majority" into a row label."""
+    key = MetricKey.parse(key_text)
+    phase = [] if key.phase == "all" else [key.phase]
+    return " ".join([key.metric, *phase, *key.slices])
+
+
+def _overall_verdict(document: SweepDocument) -> str:
+    if document["died"] or document["broken"]:
+        return "broken"
+    if document["failed"]:
+        return "fail"
+    return "unknown" if document["unknown_reasons"] or not document["passed"] else "pass"
+
+
+def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
+    for group in document["groups"]:
+        seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
+        yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
+        yield fill(printable(group["why"]), width, initial_indent="  ", subsequent_indent="  ")
+        yield f"  seeds  {seeds}"
+        if group["run"]:
+            yield f"  next   chaosctl report {shell_argument(group['run'])}"
+
+
+def _reason_lines(title: str, reasons: list[SeedGroup], width: int) -> Iterator[str]:
+    if reasons:
+        yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
+    for reason in reasons[:MAX_REASONS]:
+        text = f"{printable(reason['why'])}  (seed {reason['seeds'][0]})"  # Not shortened: it ends with advice.
+        yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=10 * " ")
+    if len(reasons) > MAX_REASONS:
+        yield f"          and {len(reasons) - MAX_REASONS} more reasons: --json has them all"
+
+
+def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
+    if died:
+        yield from ("", f"seeds that ended their worker process: {len(died):,}")
+    for seed, why in list(died.items())[:MAX_SEEDS]:
+        yield f"  seed {seed}: {printable(why, width - 10)}"
+
+
+def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iterator[str]:
+    """Yield a table of the main metrics. Each entry of `metrics` has a "unit" and a value for each of QUANTILES."""
+    keys = main_metrics(metrics)
+    if not keys:
+        return
+    label_width = max(len("metrics"), *(len(metric_label(key)) for key in keys))
+    is_narrow = label_width + CELL_WIDTH * len(QUANTILES) > width
+    quantiles = NARROW_QUANTILES if is_narrow else QUANTILES
+    cell_width = NARROW_CELL_WIDTH if is_narrow else CELL_WIDTH
+
+    def line(title: str, cells: Collection[str]) -> str:
+        return title.ljust(label_width) + "".join(cell.rjust(cell_width) for cell in cells)
+
+    yield ""
+    yield line("metrics", quantiles)
+    for key in keys:
+        metric = metrics[key]
+        if not is_always_zero(metric):
+            yield line(metric_label(key), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
+    if note := zeros_note(metrics, keys):
+        yield from wrap(note, width, break_on_hyphens=False)
+
+    omitted = sum(map(_is_for_whole_run, metrics)) - len(keys)
+    if omitted:
+        yield f"{omitted} more metrics: --json or --html"
+
+
+def _is_for_whole_run(key_text: str) -> bool:
+    key = MetricKey.parse(key_text)
+    return key.phase == "all" and not key.slices
+
+
+def _format_rate(share: float) -> str:
+    digits = 2 if share < 0.995 else 3  # With two digits, 100 would be 1e+02.
+    return f"{100 * share:.{digits}g} %"

@@ -1,0 +1,1 @@
+"""The report of a run in a terminal: live, on one screen, and in full."""

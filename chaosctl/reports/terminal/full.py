@@ -1,0 +1,267 @@
+"""Render the full report of a run for a terminal, as `chaosctl report` prints it.
+
+    ✓ PASS  raft-election-leader-crash  (as expected)
+      11 of 11 checks passed. 1 of 1 threshold met.
+      Tested: raft-election, 5 nodes, simulation, seed 1
+
+    ...
+    metrics                      before   faults    after       all
+    availability in 0.5 s         100 %     71 %    100 %   87.86 %
+
+The report has six sections: an opening, a sequence diagram, the checks, a timeline, the metrics,
+and any problems. Other modules choose the words, and this one only lays them out. Widths are in characters.
+"""
+
+import sys
+from collections.abc import Sequence
+from io import TextIOWrapper
+from textwrap import wrap
+
+from rich.console import Console, Group, RenderableType
+from rich.table import Column, Table
+from rich.text import Text
+
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.reports import summary
+from chaosctl.reports.evidence import EvidenceLine, Explanation, explain_checks
+from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
+from chaosctl.reports.sequence import diagram_of
+from chaosctl.reports.story import run_argument, story_of
+from chaosctl.reports.summary import ResultLine
+from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.reports.terminal.parts import (
+    COLUMN_GAP,
+    MAX_TEXT_WIDTH,
+    VERDICT_STYLES,
+    diagram_block,
+    facts_table,
+    grid,
+    headline,
+    highlights_table,
+    indented,
+    paragraph_of,
+    steps_table,
+    unwrapped_line,
+    verdict_style,
+)
+from chaosctl.reports.terminal.timeline import legend, timeline
+from chaosctl.support.text import printable
+
+TIMELINE_STYLES = {"fault": "red", "leader": "cyan", "axis": "dim"}
+
+MIN_SIDE_BY_SIDE_WIDTH = 110
+GAP_BETWEEN_RUNS = 4
+EVIDENCE_GAP = 3
+MIN_METRIC_NAME_WIDTH = 12
+
+
+def standard_console() -> Console:
+    """Return a console on stdout that escapes the characters which its encoding lacks."""
+    if isinstance(sys.stdout, TextIOWrapper):
+        sys.stdout.reconfigure(errors="backslashreplace")
+    return Console(highlight=False, emoji=False)
+
+
+def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
+    """Print the report. `show_all` adds all facts and metrics, and the log rows behind the evidence."""
+    symbols = symbols_for(console.encoding)
+    width = min(console.width, MAX_TEXT_WIDTH)
+    console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
+    if diagram := diagram_of(run):
+        console.print(
+            _title("sequence"), diagram_block(diagram, symbols, width), paragraph_of(diagram.caption, width), ""
+        )
+    console.print(_check_section(run, symbols, width, show_all=show_all), crop=False)
+    console.print(_timeline_section(run, symbols, console.width))
+    if run.metrics:
+        console.print(_metrics_section(run, console.width, show_all=show_all), crop=False)
+    console.print(_problem_section(run))
+    console.print(Text(printable(str(run.folder)), style="dim", overflow="fold"))
+
+
+def render_headline(run: StoredRun, console: Console) -> None:
+    """Print the verdict alone, on one line."""
+    console.print(headline(story_of(run), symbols_for(console.encoding)), soft_wrap=True)
+
+
+def side_by_side(runs: Sequence[StoredRun], console: Console) -> None:
+    """Print the openings and timelines of several runs: in columns if there are two and they fit."""
+    symbols = symbols_for(console.encoding)
+    if console.width < MIN_SIDE_BY_SIDE_WIDTH or len(runs) != 2:
+        for run in runs:
+            opening = _opening_section(run, symbols, console.width)
+            console.print(opening, "", _timeline_section(run, symbols, console.width), crop=False)
+        return
+
+    width = (console.width - GAP_BETWEEN_RUNS) // 2
+    columns = grid(gap=GAP_BETWEEN_RUNS)
+    for _ in runs:
+        columns.add_column(width=width, overflow="fold")
+    columns.add_row(*(Group(_opening_section(run, symbols, width, wrap_command=True), "") for run in runs))
+    columns.add_row(*(_timeline_section(run, symbols, width) for run in runs))
+    console.print(columns)
+
+
+# The opening.
+
+
+def _opening_section(
+    run: StoredRun, symbols: Symbols, width: int, *, wrap_command: bool = False, show_all: bool = False
+) -> RenderableType:
+    """Lay out the `Story` of the run: its verdict, the reasons, what the faults did, and the next command."""
+    story = story_of(run)
+    parts: list[RenderableType] = [headline(story, symbols)]
+    parts += [paragraph_of(reason, width) for reason in story.reasons]
+    parts.append(paragraph_of(f"Tested: {story.tested}", width))
+
+    if story.description:
+        parts += ["", paragraph_of(story.description, width)]
+    facts = facts_of(run)
+    parts.append(facts_table(fact_rows(run, facts, len(facts) if show_all else MAX_FACTS), width))
+    if story.steps:
+        parts += ["", steps_table(story.steps)]
+    parts += [paragraph_of(line, width) for line in story.not_tried]
+
+    parts.append("")
+    if story.metrics:
+        parts.append(highlights_table(story, width))
+    next_step = f"Next: {story.next_command}"
+    parts.append(paragraph_of(next_step, width) if wrap_command else unwrapped_line(f"  {next_step}"))
+    return Group(*parts)
+
+
+# The checks and thresholds.
+
+
+def _check_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) -> RenderableType:
+    """Return the evidence of each check that did not pass, the thresholds that were not met, and what passed."""
+    parts: list[RenderableType] = []
+    is_expected = run.verdict is not None and run.verdict.as_expected
+    for explanation in explain_checks(run, symbols):
+        result = ResultLine(explanation.valid, explanation.name, explanation.why)
+        parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
+        parts += [_evidence_table(explanation, show_all=show_all), ""]
+
+    thresholds = [threshold for threshold in summary.threshold_lines(run) if threshold.valid != "pass" or show_all]
+    for threshold in thresholds:
+        result = ResultLine(threshold.valid, f"threshold {threshold.name}", threshold.text)
+        parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
+    if thresholds:
+        parts.append("")
+
+    passed = [check.name for check in summary.check_lines(run) if check.valid == "pass"]
+    if passed:
+        parts += [_passed_checks(passed, symbols, width), ""]
+    return Group(*parts)
+
+
+def _result_heading(result: ResultLine, symbols: Symbols, width: int, *, is_expected: bool) -> RenderableType:
+    """Lay out a result on one line if it fits, otherwise with the text indented below the name."""
+    style = verdict_style(result.valid, is_expected=is_expected)
+    name = Text(f"{symbols.verdicts.get(result.valid, '!')} {result.name}", style=style, overflow="fold")
+    suffix = f"  {result.text}"
+    if len(name) + len(suffix) <= width:
+        return name.append(suffix, style="default")
+    return Group(name, paragraph_of(result.text, width))
+
+
+def _evidence_table(explanation: Explanation, *, show_all: bool) -> RenderableType:
+    """Lay out the labelled rows below a check that did not pass."""
+    table = grid(Column(style="dim", no_wrap=True), Column(overflow="fold"), gap=EVIDENCE_GAP)
+    if explanation.expected:
+        table.add_row("expected", Text(explanation.expected, overflow="fold"))
+    if explanation.findings:
+        table.add_row("evidence", _findings_table(explanation.findings, show_all=show_all))
+    if explanation.lost_message:
+        table.add_row("lost", Text(explanation.lost_message, overflow="fold"))
+    if explanation.fault:
+        table.add_row("fault", Text(explanation.fault, overflow="fold"))
+
+    parts = [indented(table)] if table.row_count else []
+    if explanation.next_command:  # It stays outside the table, which would wrap it, but lines up with the columns.
+        label = "next".ljust(len("evidence") + EVIDENCE_GAP)
+        parts.append(unwrapped_line(f"  {label}{explanation.next_command}"))
+    return Group(*parts)
+
+
+def _findings_table(findings: Sequence[EvidenceLine], *, show_all: bool) -> RenderableType:
+    table = grid(Column(no_wrap=True), Column(overflow="fold"), gap=COLUMN_GAP)
+    for finding in findings:
+        log_rows = [Text(row, style="dim", overflow="fold") for row in finding.rows] if show_all else []
+        table.add_row(finding.time, Group(Text(finding.text, overflow="fold"), *log_rows))
+    return table
+
+
+def _passed_checks(names: Sequence[str], symbols: Symbols, width: int) -> RenderableType:
+    sign = Text(f"{symbols.verdicts['pass']} ", style=VERDICT_STYLES["pass"])
+    lines = wrap(f"passed: {', '.join(names)}", width - 2, break_on_hyphens=False)
+    row = Table.grid()
+    row.add_row(sign, Text("\n".join(lines)))
+    return row
+
+
+# The timeline.
+
+
+def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> RenderableType:
+    rows = timeline(run, width, symbols)
+    if not rows:
+        return Group()
+    lines: list[RenderableType] = [_title("timeline")]
+    for row in rows:
+        line = Text(f"{row.label}  ", no_wrap=True, overflow="crop")
+        if row.kind == "availability":
+            for sign in row.signs:
+                line.append(sign, style=_availability_style(sign, symbols))
+        else:
+            line.append(row.signs, style=TIMELINE_STYLES[row.kind])
+        lines.append(line)
+    has_leader = run.recording.info.leader_event is not None
+    return Group(*lines, Text(legend(symbols, has_leader=has_leader), style="dim"), Text(""))
+
+
+def _availability_style(sign: str, symbols: Symbols) -> str:
+    styles = {symbols.levels[-1]: "green", symbols.outage: "bold red", symbols.idle: "dim"}
+    return styles.get(sign, "yellow")
+
+
+# The metrics and problems.
+
+
+def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> RenderableType:
+    """Return the metrics by phase: the main ones, or all."""
+    phases, rows, notes = summary.metric_table(run, show_all=show_all)
+    values_width = 0
+    for column, phase in enumerate(phases):
+        cells = [phase, *(row.values[column] for row in rows)]
+        values_width += max(map(len, cells)) + 1  # And the gap.
+    name_width = max(MIN_METRIC_NAME_WIDTH, width - values_width - 1)
+
+    table = grid(gap=1)
+    table.add_column(overflow="fold", ratio=1)
+    for _ in phases:
+        table.add_column(justify="right", overflow="fold")
+    headings = phases if len(phases) > 1 else ("",)
+    table.add_row(_title(summary.metrics_title(run)), *map(_title, headings))
+    for row in rows:
+        name = "\n".join(wrap(row.name, name_width))
+        table.add_row(Text(name), *map(Text, row.values))
+
+    parts: list[RenderableType] = [table, *(Text(note, style="dim", overflow="fold") for note in notes)]
+    omitted = len(run.metrics or {}) - summary.MAX_METRICS
+    if show_all or omitted <= 0:
+        return Group(*parts, "")
+    hint = unwrapped_line(f"{omitted} more metrics: chaosctl report --all {run_argument(run)}", "dim")
+    return Group(*parts, hint, "")
+
+
+def _problem_section(run: StoredRun) -> RenderableType:
+    problems = summary.problem_lines(run)
+    if not problems:
+        return Group()
+    lines = [indented(Text(f"! {problem}", overflow="fold")) for problem in problems]
+    return Group(_title("problems"), *lines, Text(""))
+
+
+def _title(text: str) -> Text:
+    return Text(text, style="bold")

@@ -1,0 +1,179 @@
+"""The live display of a run on real processes, here with n2 as the leader and a partition that isolates n1.
+
+    nodes          ● n1  ▲ n2  ● n3
+    links          n1 ╫ n2 n3
+    operations     210 ok, 29 failed
+    availability   ████████▂__▆▆▆█▆
+    faults         split
+
+`chaosctl run` starts `watch` beside the run if stderr is a terminal. It only reads the state of the `Conductor`, the
+object that drives the run. At the end the display erases itself, so that the report takes its place. Without a
+terminal, `report_slow_start` runs instead.
+"""
+
+import sys
+from collections import deque
+from collections.abc import Sequence
+from itertools import combinations, permutations, product
+
+import trio
+from rich.console import Console, Group
+from rich.live import Live
+from rich.text import Text
+
+from chaosctl.reports.formatting import SLICE_LABELS
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.runner.conductor import Conductor
+from chaosctl.support.units import NS_PER_S
+
+FRAME_INTERVAL_S = 0.1
+
+MAX_SAMPLES = 60
+"""The length of the availability strip. Each frame adds one sample."""
+
+LONG_START_S = 30
+"""When to report a slow start. On an idle machine, a silent node times out well before this."""
+
+LABEL_COLUMNS = 15
+
+
+async def watch(conductor: Conductor) -> None:
+    """Show the run on stderr until it is cancelled."""
+    console = Console(stderr=True)
+    screen = _Screen(conductor, console.width)
+    with Live(screen.draw(), console=console, refresh_per_second=1 / FRAME_INTERVAL_S, transient=True) as live:
+        while True:
+            await trio.sleep(FRAME_INTERVAL_S)
+            screen.sample()
+            live.update(screen.draw())
+
+
+async def report_slow_start(conductor: Conductor) -> None:
+    """Print a notice if the nodes are slow to start. On a busy machine, a large cluster can take minutes."""
+    await trio.sleep(LONG_START_S)
+    if not conductor.journal.has_begun:
+        print(f"Still starting: {_readiness_text(conductor)}.", file=sys.stderr, flush=True)
+
+
+def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
+    """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
+    # The short form is true only if the blocked links are exactly those between the sides, in both directions.
+    sides = _sides(nodes, blocked)
+    between_sides = {link for left, right in permutations(sides, 2) for link in product(left, right)}
+    if blocked and blocked == between_sides:
+        return " ╫ ".join(" ".join(side) for side in sides)
+
+    pairs = combinations(nodes, 2)
+    two_way = [f"{left} ╫ {right}" for left, right in pairs if {(left, right), (right, left)} <= blocked]
+    one_way = [f"{left} ↛ {right}" for left, right in sorted(blocked) if (right, left) not in blocked]
+    return ", ".join(two_way + one_way)
+
+
+def _readiness_text(conductor: Conductor) -> str:
+    members = conductor.members.by_name.values()
+    return f"{sum(member.state == 'up' for member in members)} of {len(members)} nodes are ready"
+
+
+class _Screen:
+    """Samples the conductor and draws one frame."""
+
+    def __init__(self, conductor: Conductor, width: int) -> None:
+        self._width = width
+        self._strip_width = max(10, width - LABEL_COLUMNS)
+        self._conductor = conductor
+        self._ended_count = 0
+        self._answered_count = 0
+        self._availability_samples: deque[float | None] = deque(maxlen=MAX_SAMPLES)
+
+    def sample(self) -> None:
+        """Record the availability of the operations that ended since the previous sample."""
+        tally = self._conductor.clients.tally
+        newly_ended = sum(tally.outcomes.values()) - self._ended_count
+        newly_answered = tally.answered - self._answered_count
+        self._ended_count += newly_ended
+        self._answered_count += newly_answered
+        self._availability_samples.append(newly_answered / newly_ended if newly_ended else None)
+
+    def draw(self) -> Group:
+        lines = [self._head_line(), self._nodes_line(), *self._role_lines(), self._links_line()]
+        lines += [self._operations_line(), self._availability_line(), self._faults_line()]
+        for line in lines:
+            line.truncate(self._width, overflow="ellipsis")
+        return Group(*lines)
+
+    def _head_line(self) -> Text:
+        name = self._conductor.plan.experiment.name
+        if not self._conductor.journal.has_begun:
+            return Text.assemble((name, "bold"), f" starting: {_readiness_text(self._conductor)}")
+        return Text.assemble((name, "bold"), f"  {self._progress_text()}")
+
+    def _operations_line(self) -> Text:
+        outcomes = self._conductor.clients.tally.outcomes
+        counts = ", ".join(f"{count} {SLICE_LABELS.get(outcome, outcome)}" for outcome, count in outcomes.items())
+        return _line("operations", counts or "none")
+
+    def _progress_text(self) -> str:
+        plan = self._conductor.plan
+        elapsed_s = self._conductor.journal.now_ns() / NS_PER_S
+        # The grace period follows the faults, so that the system can recover. A stepwise run also waits for a recovery
+        # after each single fault, and nobody knows in advance how long that takes.
+        recoveries = " plus recoveries" if plan.experiment.stepwise else ""
+        return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace_s:.1f} s{recoveries}"
+
+    def _nodes_line(self) -> Text:
+        line = _line("nodes")
+        leaders = self._conductor.members.leaders()
+        for name, member in self._conductor.members.by_name.items():
+            if member.state == "down":
+                line.append(f"✕ {name}  ", style="red")
+            elif member.is_paused:
+                line.append(f"‖ {name}  ", style="yellow")
+            elif name in leaders:
+                line.append(f"▲ {name}  ", style="bold green")
+            else:
+                line.append(f"● {name}  ")
+        return line
+
+    def _role_lines(self) -> list[Text]:
+        """Return the line of roles, or none if all nodes have the same."""
+        placement = self._conductor.plan.placement
+        distinct_host_sets = {frozenset(hosts) for hosts in placement.values()}
+        if len(distinct_host_sets) < 2:
+            return []
+        return [_line("roles", ", ".join(f"{role} {' '.join(hosts)}" for role, hosts in placement.items()))]
+
+    def _links_line(self) -> Text:
+        nodes = self._conductor.plan.nodes
+        description = links_text(nodes, self._conductor.router.network.cut_links(nodes))
+        return _line("links", description or "none blocked", style="red" if description else "dim")
+
+    def _availability_line(self) -> Text:
+        line = _line("availability")
+        for share in list(self._availability_samples)[-self._strip_width :]:
+            line.append(UNICODE.level(share), style=_availability_style(share))
+        return line
+
+    def _faults_line(self) -> Text:
+        active = ", ".join(self._conductor.schedule.active_names())
+        return _line("faults", active or "none", style="red" if active else "dim")
+
+
+def _line(label: str, text: str = "", style: str = "") -> Text:
+    return Text(label.ljust(LABEL_COLUMNS) + text, style=style)
+
+
+def _availability_style(availability: float | None) -> str:
+    if availability is None:
+        return "dim"
+    if availability >= 1:
+        return "green"
+    return "yellow" if availability > 0 else "red"
+
+
+def _sides(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> list[list[str]]:
+    """Group the nodes that reach the same nodes."""
+    sides: dict[frozenset[str], list[str]] = {}
+    for node in nodes:
+        reached = frozenset(other for other in nodes if (node, other) not in blocked)
+        sides.setdefault(reached, []).append(node)
+    return list(sides.values())

@@ -1,0 +1,136 @@
+"""Looks up patterns, systems, faults, workloads, checks and metrics by name.
+
+Each package has a registry in its `__init__.py` that maps names to "module:attribute" strings. Entries are imported on
+first use, so validating a file loads only the pattern that it names. A name that ends in ".py" is not in a registry: it
+means a file of the user.
+
+A *pattern* is a protocol that is written for chaosctl, such as Raft. A *system* is a real server, such as etcd.
+`experiment/` validates files against all these names, but may not import the packages that define them. So `catalogue`
+hands it the names together with the functions that load them.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+from typing import TYPE_CHECKING, Any, cast
+
+from chaosctl.analysis import checks, metrics
+from chaosctl.analysis.checks import CHECKS
+from chaosctl.analysis.metrics import METRICS
+from chaosctl.faults import FAULTS
+from chaosctl.patterns import PATTERNS
+from chaosctl.runner.workloads import WORKLOADS
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.registry import load, load_user_class
+from chaosctl.support.user_code import is_user_file
+
+if TYPE_CHECKING:
+    from chaosctl.analysis.checks.check import Check
+    from chaosctl.analysis.metrics.metric import Metric
+    from chaosctl.experiment.catalogue import Catalogue
+    from chaosctl.experiment.model import Experiment, FaultTable
+    from chaosctl.node.pattern import Pattern
+    from chaosctl.runner.workloads.workload import Workload
+
+
+DEFAULT_GROUP = "replication"
+"""The group of every pattern that `PATTERN_GROUPS` does not name."""
+
+PATTERN_GROUPS = {
+    "elections": ("raft-election", "bully", "ring", "lease", "failure-detector"),
+    "consensus": ("paxos", "multi-paxos", "raft"),
+    "transactions": ("two-phase-commit", "tcc", "saga", "outbox", "message-transaction", "txn-store"),
+    DEFAULT_GROUP: (),
+    "applications": ("split-brain", "leader-workers", "orders"),
+}
+"""Groups of patterns, in the order in which `chaosctl list` shows them."""
+
+
+def patterns_by_group() -> dict[str, list[str]]:
+    """Return the names of all patterns, by group."""
+    group_of = {name: group for group, names in PATTERN_GROUPS.items() for name in names}
+    patterns: dict[str, list[str]] = {group: [] for group in PATTERN_GROUPS}
+    for name in PATTERNS:
+        patterns[group_of.get(name, DEFAULT_GROUP)].append(name)
+    return patterns
+
+
+@cache
+def catalogue() -> "Catalogue":
+    """Return the catalogue against which experiment files are validated."""
+    from chaosctl.experiment.catalogue import Catalogue  # noqa: PLC0415 - pydantic is slow to import.
+
+    return Catalogue(
+        systems=tuple(SYSTEMS),
+        load_system=load_system,
+        patterns=tuple(PATTERNS),
+        load_pattern=load_pattern,
+        faults=tuple(FAULTS),
+        load_fault=load_fault,
+        workloads=tuple(WORKLOADS),
+        workload_options=lambda name: load_workload(name).Options,
+        workload_operations=lambda name: load_workload(name).operations,
+        checks=tuple(CHECKS),
+        load_check=load_check,
+        dimensions_by_metric=_MetricDimensions,
+        metric_unit=lambda name: load_metric(name).unit,
+        metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
+        metric_types=lambda name: getattr(load_metric(name), "types", ()),
+        workload_sends=_workload_sends,
+    )
+
+
+def pattern_of(experiment: "Experiment") -> "Pattern | None":
+    """Return the pattern of an experiment, or None if it tests a program. Also activates the user's code."""
+    experiment.code.activate()  # The pattern may be a file of the user, which only this makes importable.
+    return load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+
+
+def load_pattern(name: str) -> "Pattern":
+    from chaosctl.node import pattern  # noqa: PLC0415 - slow to import.
+
+    return pattern.load_pattern(name)
+
+
+def load_fault(name: str) -> "type[FaultTable]":
+    if is_user_file(name):
+        return cast("type[FaultTable]", load_user_class(name, method="aim"))
+    return cast("type[FaultTable]", load(FAULTS[name]))
+
+
+def load_workload(name: str) -> "type[Workload]":
+    if is_user_file(name):
+        return cast("type[Workload]", load_user_class(name, method="next", attributes=["operations", "Options"]))
+    return cast("type[Workload]", load(WORKLOADS[name]))
+
+
+def load_check(name: str) -> "type[Check]":
+    return type(checks.load_check(name))
+
+
+def load_metric(name: str) -> "type[Metric]":
+    return type(metrics.load(name))
+
+
+def _workload_sends(workload: str, options: Mapping[str, Any], operation: str) -> bool:
+    """Return whether a workload with these options ever sends this operation."""
+    shares = load_workload(workload).Options(**options).shares()
+    if operation not in shares:
+        return True  # No option can turn it off.
+    return shares[operation] > 0
+
+
+class _MetricDimensions(Mapping[str, tuple[str, ...]]):
+    """Maps each metric's name to its dimensions, by which its values are split. Imports a metric on first access."""
+
+    def __getitem__(self, name: str) -> tuple[str, ...]:
+        return load_metric(name).dimensions
+
+    def __contains__(self, name: object) -> bool:
+        return name in METRICS
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(METRICS)
+
+    def __len__(self) -> int:
+        return len(METRICS)

@@ -1,0 +1,159 @@
+"""Protects a simulation from calls whose results do not follow from the seed.
+
+One `time.time()` in a pattern would make a failure impossible to replay. So the standard library's clocks, random
+functions, files, sockets and threads are patched during a simulation. They raise if a node's task or one of the
+`DETERMINISTIC_PACKAGES` calls them, and work normally for other callers:
+
+    chain.py:45: time.time gives another result in each run. Use self.now()
+
+Patching cannot catch an earlier `from time import time`, `datetime.now()` or the order of a set.
+tests/test_pattern_lint.py covers those.
+"""
+
+import builtins
+import os
+import random
+import socket
+import sys
+import threading
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from types import FrameType, ModuleType
+from typing import Any, NamedTuple
+
+import trio
+
+from chaosctl.support.error_messages import user_files
+
+current_node: ContextVar[str | None] = ContextVar("current_node", default=None)
+"""Name of the node that the current task belongs to, or None outside of nodes."""
+
+DETERMINISTIC_PACKAGES = ("patterns.", "node.", "faults.", "runner.workloads.")
+"""Packages of chaosctl that are guarded even outside of a node's tasks."""
+
+TRUSTED_PACKAGES = (
+    "trio",
+    "outcome",
+    "msgspec",
+    "importlib",
+    "_frozen_importlib",
+    "traceback",
+    "linecache",
+    "tokenize",
+)
+"""Packages that are not guarded even inside a node's tasks. Their calls do not influence the run."""
+
+RANDOM_FUNCTIONS = (
+    "random randint randrange uniform choice choices shuffle sample gauss getrandbits expovariate seed betavariate "
+    "normalvariate triangular randbytes"
+)
+CLOCK_FUNCTIONS = "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns"
+
+
+class NotInSimulationError(RuntimeError):
+    """Simulated code made a call whose result does not follow from the seed."""
+
+
+@contextmanager
+def forbid_nondeterminism() -> Iterator[None]:
+    """Make nondeterministic calls raise NotInSimulationError. Blocks in different threads may overlap."""
+    token = object()
+    with _LOCK:
+        _ACTIVE_GUARDS.add(token)
+    try:
+        _install(_REPLACEMENTS)
+        yield
+    finally:
+        with _LOCK:
+            _ACTIVE_GUARDS.remove(token)
+            if not _ACTIVE_GUARDS:
+                _install(_ORIGINALS)
+
+
+def _make_guarded(owner: Any, name: str, instead: str) -> Callable[..., Any]:
+    """Return a version of `owner.name` that raises in simulated code, and suggests `instead`."""
+    original = getattr(owner, name)
+    title = f"{owner.__name__}.{name}".removeprefix("builtins.").removesuffix(".__init__")
+
+    def guarded(*args: Any, **kwargs: Any) -> Any:
+        caller = sys._getframe(1)
+        caller_module = str(caller.f_globals.get("__name__", ""))
+        if _is_user_frame(caller) or _must_be_deterministic(caller_module):
+            place = f"{caller.f_code.co_filename}:{caller.f_lineno}"
+            raise NotInSimulationError(f"{place}: {title} gives another result in each run. Use {instead}")
+        return original(*args, **kwargs)
+
+    return guarded
+
+
+def _is_user_frame(frame: FrameType) -> bool:
+    """Return whether a frame is the user's code in this run, such as a workload, which runs outside of nodes."""
+    return frame.f_code.co_filename in user_files and trio.lowlevel.in_trio_run()
+
+
+def _must_be_deterministic(module: str) -> bool:
+    """Return whether a call from this module, at this moment, could influence the run.
+
+    Our deterministic packages are always guarded. Any other module, such as a library that a pattern uses, is guarded
+    only while a node's task is running it.
+    """
+    top_level, _, rest = module.partition(".")
+    if top_level == "chaosctl" and f"{rest}.".startswith(DETERMINISTIC_PACKAGES):
+        return True
+    return current_node.get() is not None and top_level not in TRUSTED_PACKAGES
+
+
+class _ForbiddenCall(NamedTuple):
+    """A function of the module or class `owner`, and what a pattern should use `instead`."""
+
+    owner: object
+    name: str
+    instead: str
+
+
+def _forbidden_calls() -> Iterator[_ForbiddenCall]:
+    for name in RANDOM_FUNCTIONS.split():
+        yield _ForbiddenCall(random, name, "self.random, the node's own seeded generator")
+    for name in CLOCK_FUNCTIONS.split():
+        yield _ForbiddenCall(time, name, "self.now()")
+    yield _ForbiddenCall(time, "sleep", "await self.sleep(seconds)")
+    yield _ForbiddenCall(os, "urandom", "self.random")
+    yield _ForbiddenCall(uuid, "uuid1", "self.random.getrandbits(128)")
+    yield _ForbiddenCall(uuid, "uuid4", "self.random.getrandbits(128)")
+    yield _ForbiddenCall(socket.socket, "__init__", "self.send and self.rpc")
+    yield _ForbiddenCall(builtins, "open", "self.store")
+    yield _ForbiddenCall(threading.Thread, "start", "self.spawn")
+
+
+_Patches = list[tuple[Any, dict[str, Callable[..., Any]]]]
+"""Modules and classes, each with the functions to set on it by name."""
+
+
+def _install(patches: _Patches) -> None:
+    for owner, functions in patches:
+        if isinstance(owner, ModuleType):
+            vars(owner).update(functions)  # Twice as fast as setattr, and done for every run of a search.
+        else:
+            for name, function in functions.items():
+                setattr(owner, name, function)
+
+
+def _build_patches() -> tuple[_Patches, _Patches]:
+    """Return the original functions and their guarded replacements, grouped by module or class."""
+    originals: dict[Any, dict[str, Any]] = {}
+    replacements: dict[Any, dict[str, Any]] = {}
+    for owner, name, instead in _forbidden_calls():
+        originals.setdefault(owner, {})[name] = vars(owner)[name]
+        replacements.setdefault(owner, {})[name] = _make_guarded(owner, name, instead)
+    return list(originals.items()), list(replacements.items())
+
+
+_ORIGINALS, _REPLACEMENTS = _build_patches()
+
+_LOCK = threading.Lock()
+
+_ACTIVE_GUARDS: set[object] = set()
+"""One token per open `forbid_nondeterminism` block. The last block to exit restores the original functions."""

@@ -1,0 +1,229 @@
+"""Runs a built-in node as a process that speaks Maelstrom's protocol on stdin and stdout.
+
+That protocol is one JSON message per line. The node's own code reaches the world only through a *host*, which gives it
+time, a disk and an output. This module has the host for a real process, and `simulated_node.py` has the other one.
+
+The node stores its data in a directory and exits when stdin closes. The supervisor, which starts all nodes, imports
+this module and then forks. So importing it must not start threads or create trio objects.
+"""
+
+import os
+import select
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AbstractContextManager
+from pathlib import Path
+from types import TracebackType
+from typing import NoReturn
+
+import trio
+
+from chaosctl.node.host import Disk, Settings, run_time_ns
+from chaosctl.node.node import Node
+from chaosctl.node.pattern import Pattern
+from chaosctl.runner.runtimes.sqlite_disk import SqliteDisk
+from chaosctl.services.backends.servers import ServerBackends
+from chaosctl.support.error_messages import node_exit_line
+from chaosctl.support.errors import NODE_EXIT_PREFIX, BadInput, ExitCode
+
+STDIN = 0
+STDOUT = 1
+
+READ_BYTES = 1 << 16
+MAX_INPUT_LINE_BYTES = 8 << 20
+"""The node exits with an error if it reads a longer line."""
+
+MAX_BUFFERED_BYTES = 1 << 20
+"""With more pending output than this, the whole node blocks, like any process that writes to a full pipe."""
+
+POINT_LINE_BYTES = 256
+"""Fixed length of a line in the `points` file: a 10-digit count, a space, and the padded name."""
+
+DRAIN_TIMEOUT_S = 5.0
+"""How long an exiting node waits for the runner to read its remaining output."""
+
+
+def main(pattern: Pattern, settings: Settings) -> None:
+    """Run a node until stdin closes. Exits with status 2 if the settings do not fit the pattern."""
+    sys.excepthook = _print_exception
+    message = ""
+    try:
+        if settings.directory:
+            _run(pattern, settings, Path(settings.directory))
+        else:
+            with tempfile.TemporaryDirectory(prefix="chaosctl-node-") as directory:
+                _run(pattern, settings, Path(directory))
+    except* BadInput as errors:
+        message = "\n".join(_error_messages(errors))
+    if message:
+        sys.stderr.write(f"{message}\n")
+        sys.exit(ExitCode.BAD_INPUT)
+
+
+class StdioHost:
+    """Implements `node.host.Host` with real time, stdout and SQLite.
+
+    On a busy machine, a run is in slow motion: one second for the node takes `slowdown` real seconds.
+    """
+
+    def __init__(self, settings: Settings, directory: Path) -> None:
+        self.disk: Disk = SqliteDisk(directory, settings.slowdown)
+        self.stdout = Stdout(STDOUT)
+        self.transmit = self.stdout.write
+        self.is_drained = self.stdout.is_drained
+        self._points = PointCounters(directory / "points")
+        self._origin_ns = settings.origin_ns or time.monotonic_ns()
+        self._slowdown = settings.slowdown
+
+    def now_ns(self) -> int:
+        return run_time_ns(self._origin_ns, self._slowdown)
+
+    async def sleep(self, seconds: float) -> None:
+        await trio.sleep(seconds * self._slowdown)
+
+    def timeout(self, seconds: float) -> AbstractContextManager[trio.CancelScope]:
+        return trio.move_on_after(seconds * self._slowdown)
+
+    async def crash(self, why: str) -> NoReturn:
+        """Drain stdout and kill this process."""
+        self.stdout.drain()
+        sys.stderr.write(f"{NODE_EXIT_PREFIX}{why}\n")
+        sys.stderr.flush()
+        os.kill(os.getpid(), signal.SIGKILL)
+        raise AssertionError("SIGKILL does not return")
+
+    def recall_points(self) -> Mapping[str, int]:
+        return self._points.read()
+
+    def record_point(self, name: str, count: int) -> None:
+        self._points.write(name, count)
+
+
+class Stdout:
+    """Buffered output. Any task may call `write`, and one task runs `write_forever`."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._buffer = bytearray()
+        self._idle_writer = trio.lowlevel.ParkingLot()
+        os.set_blocking(descriptor, False)
+
+    def write(self, line: bytes) -> None:
+        """Buffer a line. Blocks the event loop if the buffer exceeds `MAX_BUFFERED_BYTES`."""
+        self._buffer += line
+        self._buffer += b"\n"
+        self._idle_writer.unpark()
+        if len(self._buffer) > MAX_BUFFERED_BYTES:
+            self.drain(timeout_s=None)
+
+    def is_drained(self) -> bool:
+        """Return whether the kernel has all lines."""
+        return not self._buffer
+
+    def drain(self, timeout_s: float | None = DRAIN_TIMEOUT_S) -> None:
+        """Block until the buffer is empty, or until the pipe has been full for `timeout_s` (None: no limit)."""
+        poll = select.poll()
+        poll.register(self._descriptor, select.POLLOUT)
+        timeout_ms = None if timeout_s is None else timeout_s * 1000
+        while self._buffer and poll.poll(timeout_ms):
+            self._write_some()
+
+    async def write_forever(self) -> None:
+        while True:
+            if not self._buffer:
+                await self._idle_writer.park()
+            if not self._write_some():
+                await trio.lowlevel.wait_writable(self._descriptor)
+
+    def _write_some(self) -> bool:
+        """Write as much as possible without blocking. Returns False if the pipe is full."""
+        try:
+            written = os.write(self._descriptor, self._buffer)
+        except BlockingIOError:
+            return False
+        except BrokenPipeError:  # The reader has exited, so stdin is about to close too.
+            written = len(self._buffer)
+        del self._buffer[:written]
+        return True
+
+
+class PointCounters:
+    """A file that counts how often the node has passed each *point*, a named place in its code.
+
+    A fault can wait for the third pass of a point, and the node may crash and restart before that. So the counts must
+    survive SIGKILL. Each point has a line of fixed length, which one `pwrite` replaces.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._file = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+        self._line_numbers: dict[str, int] = {}
+        self._counts: dict[str, int] = {}
+        lines = os.read(self._file, os.fstat(self._file).st_size).decode().splitlines()
+        for number, line in enumerate(lines):
+            count, _, name = line.rstrip().partition(" ")
+            self._line_numbers[name] = number
+            self._counts[name] = int(count)
+
+    def read(self) -> dict[str, int]:
+        """Return the counts as they were when this process started."""
+        return dict(self._counts)
+
+    def write(self, name: str, count: int) -> None:
+        if name not in self._line_numbers:
+            self._line_numbers[name] = len(self._line_numbers)  # A new point gets the next free line.
+        line_number = self._line_numbers[name]
+        line = f"{count:010} {name}".ljust(POINT_LINE_BYTES - 1).encode() + b"\n"
+        assert len(line) == POINT_LINE_BYTES, f"a point's name is too long: {name}"
+        os.pwrite(self._file, line, line_number * POINT_LINE_BYTES)
+
+
+async def read_lines(descriptor: int) -> AsyncIterator[bytes]:
+    """Yield lines without their newlines until end of file. Raises BadInput if a line is too long."""
+    rest = b""
+    async with trio.lowlevel.FdStream(os.dup(descriptor)) as stream:
+        while chunk := await stream.receive_some(READ_BYTES):
+            *lines, rest = (rest + chunk).split(b"\n")
+            for line in lines:
+                yield line
+            if len(rest) > MAX_INPUT_LINE_BYTES:
+                raise BadInput(f"stdin: a line is longer than {MAX_INPUT_LINE_BYTES >> 20} MiB")
+
+
+def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
+    host = StdioHost(settings, directory)
+    try:
+        backends = ServerBackends(settings, pattern.broker_role)
+        trio.run(_serve, host, Node(host, pattern, settings, backends))
+    finally:
+        host.stdout.drain()
+        os.set_blocking(STDOUT, True)  # A terminal shares this flag with the user's shell.
+
+
+async def _serve(host: StdioHost, node: Node) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(host.stdout.write_forever)
+        nursery.start_soon(node.run)
+        async for line in read_lines(STDIN):
+            if line:
+                node.receive(line)
+        nursery.cancel_scope.cancel()
+
+
+def _print_exception(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    """Print the traceback, followed by the one-line summary that reports show."""
+    sys.__excepthook__(kind, error, trace)
+    sys.stderr.write(f"{node_exit_line(error)}\n")
+
+
+def _error_messages(group: BaseExceptionGroup[BadInput]) -> list[str]:
+    """Return the messages of all errors in a nested exception group."""
+    messages = []
+    for error in group.exceptions:
+        if isinstance(error, BaseExceptionGroup):
+            messages += _error_messages(error)
+        else:
+            messages.append(str(error))
+    return messages

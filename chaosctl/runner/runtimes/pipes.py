@@ -1,0 +1,155 @@
+"""The runner's ends of a node's pipes, with bounded memory and fair turns.
+
+The *runner* is the main process of a run. It writes to each node's stdin through an `Outbox`, reads its stdout with
+`read_chunks`, and saves its stderr with `copy_to_log`.
+
+Readers take one chunk and then yield to other tasks. A node that floods its stdout therefore blocks on the full pipe;
+it cannot fill the runner's memory or starve other nodes. All descriptors must be non-blocking.
+"""
+
+import array
+import contextlib
+import fcntl
+import os
+import termios
+from collections import deque
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import trio
+
+from chaosctl.support.masking import LogMask
+
+CHUNK_BYTES = 1 << 14
+"""Size of one read: a few hundred lines, which the runner handles in a few milliseconds."""
+
+PIPE_BYTES = 1 << 16
+"""Capacity of a pipe on Linux."""
+
+MAX_QUEUE_BYTES = 64 << 20
+"""Bounds an Outbox with few but long lines, for example while its node is paused."""
+
+MAX_LOG_BYTES = 10 << 20
+"""Bounds a node's stderr log, which all its restarts share."""
+
+LOG_FULL_NOTICE = b"\nchaosctl: the log is full: what this node wrote after this was dropped\n"
+
+
+class Outbox:
+    """A queue of at most `limit` lines, which one task writes to a pipe or socket."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._queue: deque[bytes] = deque()
+        self._queue_bytes = 0
+        self._unwritten = b""  # The rest of the batch that is being written.
+        self._recent_writes: deque[bytes] = deque()  # A copy of all that can still be in the pipe.
+        self._recent_write_bytes = 0
+        self._has_lines = trio.Event()
+
+    def put(self, line: bytes) -> bool:
+        """Queue a line; False if the queue is full."""
+        if len(self._queue) >= self._limit or self._queue_bytes >= MAX_QUEUE_BYTES:
+            return False
+        self._queue.append(line)
+        self._queue_bytes += len(line)
+        self._has_lines.set()
+        return True
+
+    async def write_to(self, descriptor: int) -> None:
+        """Write queued lines until cancelled, or until the reader closes its end."""
+        while True:
+            if not self._queue:
+                self._has_lines = trio.Event()  # A trio event cannot be cleared, so we replace it.
+                await self._has_lines.wait()
+            else:
+                await trio.lowlevel.checkpoint()
+            self._unwritten = self._take_batch()
+            try:
+                await self._write_all(descriptor)
+            except (BrokenPipeError, ConnectionResetError):
+                return
+
+    def count_unread_lines(self, descriptor: int) -> int:
+        """Return how many lines an exited reader left unread: queued, partly written, or still in the pipe."""
+        unread_bytes = _unread_bytes(descriptor)
+        in_pipe = b"".join(self._recent_writes)[-unread_bytes:] if unread_bytes else b""
+        return len(self._queue) + self._unwritten.count(b"\n") + in_pipe.count(b"\n")
+
+    def _take_batch(self) -> bytes:
+        """Remove about one pipe's capacity of lines from the queue, and return them joined."""
+        lines = []
+        size = 0
+        while self._queue and size < PIPE_BYTES:
+            line = self._queue.popleft()
+            lines.append(line)
+            size += len(line)
+        self._queue_bytes -= size
+        return b"\n".join(lines) + b"\n"
+
+    async def _write_all(self, descriptor: int) -> None:
+        while self._unwritten:
+            try:
+                count = os.write(descriptor, self._unwritten)
+            except BlockingIOError:
+                await trio.lowlevel.wait_writable(descriptor)
+            else:
+                self._remember_written(self._unwritten[:count])
+                self._unwritten = self._unwritten[count:]
+
+    def _remember_written(self, data: bytes) -> None:
+        """Keep at least the last `PIPE_BYTES` that were written, for `count_unread_lines`.
+
+        The kernel tells us only how many bytes are left in a pipe. They are the last ones that we wrote, so we can
+        count the newlines in our copy.
+        """
+        self._recent_writes.append(data)
+        self._recent_write_bytes += len(data)
+        while self._recent_write_bytes - len(self._recent_writes[0]) >= PIPE_BYTES:
+            self._recent_write_bytes -= len(self._recent_writes.popleft())
+
+
+async def read_chunks(descriptor: int) -> AsyncIterator[bytes]:
+    """Yield the data of a pipe until end of file."""
+    while True:
+        await trio.lowlevel.wait_readable(descriptor)
+        data = os.read(descriptor, CHUNK_BYTES)
+        if not data:
+            return
+        yield data
+
+
+async def copy_to_log(descriptor: int, path: Path) -> None:
+    """Append the data of a pipe to a log, with secrets masked, until the log reaches `MAX_LOG_BYTES`.
+
+    Write errors are ignored: the recorder uses the same disk and reports them.
+    """
+    with path.open("ab", buffering=0) as log:
+        room = MAX_LOG_BYTES - log.tell()
+
+        def write(data: bytes) -> None:
+            nonlocal room
+            if room <= 0:
+                return
+            if len(data) >= room:
+                data = data[:room] + LOG_FULL_NOTICE
+            room -= len(data)
+            try:
+                log.write(data)
+            except OSError:
+                room = 0
+
+        mask = LogMask()
+        try:
+            async for data in read_chunks(descriptor):
+                write(mask.feed(data))
+        finally:
+            write(mask.flush())
+
+
+def _unread_bytes(descriptor: int) -> int:
+    """Return the number of bytes in a pipe, or 0 if the kernel does not tell."""
+    result = array.array("i", [0])
+    with contextlib.suppress(OSError):
+        fcntl.ioctl(descriptor, termios.FIONREAD, result)
+    return result[0]

@@ -1,0 +1,269 @@
+"""A simulated node, with crashes and pauses that behave like SIGKILL and SIGSTOP.
+
+The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each start of the
+node is an *incarnation*, and gets a new `SimulatedHost`. Only the `Machine` survives from one to the next.
+
+A killed process runs no cleanup code, but a cancelled task does. So a crash first marks the host as exited: after that,
+the node's `finally` blocks cannot send, store or sleep. A pause defers the node's input and timers until it resumes.
+"""
+
+import traceback
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Any, Protocol
+
+import msgspec
+import trio
+from outcome import Error, Value, acapture
+from trio.lowlevel import wait_task_rescheduled
+
+from chaosctl.node.host import Disk
+from chaosctl.runner.runtimes.memory_disk import MemoryDisk
+from chaosctl.runner.runtimes.runtime import KILLED_STATUS, MAX_INBOX_LINES
+from chaosctl.runner.runtimes.virtual_clock import Scheduled, VirtualClock, Wakeup
+from chaosctl.support.error_messages import blame
+from chaosctl.support.errors import NODE_EXIT_PREFIX
+from chaosctl.support.units import to_ns
+
+FAILED_STATUS = 1
+"""The exit status of a node that raised an exception."""
+
+
+class Program(Protocol):
+    """The code that runs on a host, normally a `Node`."""
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+
+    def receive(self, line: bytes) -> None:
+        """Accept one line of input without blocking. Not called before `run` reaches its first `await`."""
+
+
+class HostExited(BaseException):
+    """Stops code that uses its host after a crash. `except Exception` in a pattern does not catch it."""
+
+
+class Machine(msgspec.Struct):
+    """The state of a node that survives a crash."""
+
+    name: str
+    disk: MemoryDisk
+    points: dict[str, int] = msgspec.field(default_factory=dict)
+    """How often the node has passed each point, a named place in its code. Counted only if a fault waits there."""
+    stderr: list[str] = msgspec.field(default_factory=list)
+
+
+class SimulatedHost:
+    """Implements `node.host.Host` on the virtual clock.
+
+    `on_line` receives each line that the node writes. `on_exit` is called once, with the exit status.
+    """
+
+    def __init__(
+        self,
+        machine: Machine,
+        clock: VirtualClock,
+        on_line: Callable[[bytes], None],
+        on_exit: Callable[[int], None],
+    ) -> None:
+        self.clock = clock
+        self._disk = _TimedDisk(self, machine.disk)
+        self.disk: Disk = self._disk
+        self.has_exited = False
+        self.is_paused = False
+        self.deferred_timers: list[Scheduled] = []  # Timers that expired during the current pause.
+        self.inbox: deque[bytes] = deque()
+        self.stderr_start = len(machine.stderr)  # Earlier entries belong to earlier incarnations.
+        self._machine = machine
+        self._on_line = on_line
+        self._on_exit = on_exit
+        self._scope = trio.CancelScope()
+        self._program: Program | None = None
+        self._is_read_scheduled = False
+
+    # What the simulation does to the node.
+
+    async def run_program(self, create_program: Callable[["SimulatedHost"], Program]) -> None:
+        """Create the program and run it. An exception goes to stderr, as in a process."""
+        match await acapture(self._run, create_program):
+            case Error(failure):
+                self._fail(failure)
+            case Value():
+                self.end(0)
+
+    def end(self, status: int) -> None:
+        """Exit immediately. Further calls do nothing."""
+        if not self.has_exited:
+            self.has_exited = True
+            self._disk.crash()
+            self._scope.cancel()
+            self._on_exit(status)
+
+    def deliver(self, line: bytes) -> bool:
+        """Hand a line to the program, or queue it if it must wait. Returns False if the inbox is full.
+
+        A line waits if the node cannot run, or if earlier lines are still being handed over, which it must not pass.
+        """
+        must_queue = self.inbox or self._is_read_scheduled or self.is_paused or self.has_exited
+        if self._program is not None and not must_queue:
+            self._program.receive(line)
+            return True
+        if len(self.inbox) >= MAX_INBOX_LINES:
+            return False
+        self.inbox.append(line)
+        return True
+
+    def pause(self) -> None:
+        self.is_paused = True
+
+    def resume(self) -> None:
+        """Fire the deferred timers in their original order, then deliver the inbox."""
+        self.is_paused = False
+        for timer in self.deferred_timers:
+            self.clock.schedule(self.clock.now_ns, timer)
+        self.deferred_timers.clear()
+        self._read_soon()
+
+    # What the node's own code calls.
+
+    def now_ns(self) -> int:
+        return self.clock.now_ns
+
+    async def sleep(self, seconds: float) -> None:
+        await self.sleep_until(self.clock.now_ns + to_ns(seconds))
+
+    async def sleep_until(self, time_ns: int) -> None:
+        """Sleep until `time_ns`, or until the end of a pause that includes it."""
+        self.raise_if_exited()
+        wakeup = _PausableWakeup(self)
+        self.clock.schedule(time_ns, wakeup)
+        await wait_task_rescheduled(wakeup.abort)
+
+    def timeout(self, seconds: float) -> "_PausableTimeout":
+        return _PausableTimeout(self, self.clock.now_ns + to_ns(seconds))
+
+    def transmit(self, line: bytes) -> None:
+        if not self.has_exited:
+            self._on_line(line)
+
+    def is_drained(self) -> bool:
+        """Always true, because simulated output is not buffered."""
+        return True
+
+    async def crash(self, why: str) -> None:
+        self._machine.stderr.append(f"{NODE_EXIT_PREFIX}{why}\n")
+        self.end(KILLED_STATUS)
+        await trio.sleep_forever()
+
+    def recall_points(self) -> Mapping[str, int]:
+        return dict(self._machine.points)
+
+    def record_point(self, name: str, count: int) -> None:
+        self.raise_if_exited()
+        self._machine.points[name] = count
+
+    def raise_if_exited(self) -> None:
+        if self.has_exited:
+            raise HostExited
+
+    async def _run(self, create_program: Callable[["SimulatedHost"], Program]) -> None:
+        with self._scope:
+            self._program = create_program(self)
+            self._read_soon()
+            await self._program.run()
+
+    def _fail(self, failure: BaseException) -> None:
+        """Handle what the program raised, which may be a group with three kinds of exceptions.
+
+        An ordinary Exception is a bug in the node, which exits as a process would. HostExited only says that the node
+        has crashed before, so we drop it. The rest, such as KeyboardInterrupt, concerns the whole simulation.
+        """
+        bugs, rest = BaseExceptionGroup("the node failed", [failure]).split(Exception)
+        if bugs is not None:
+            self._machine.stderr.append("".join(traceback.format_exception(failure)) + f"{blame(failure)}\n")
+            self.end(FAILED_STATUS)
+        if rest is not None:
+            host_exited, rest = rest.split(HostExited)
+            assert host_exited is None or self.has_exited, "only a dead node's calls are refused"
+        if rest is not None:
+            raise rest
+
+    def _read_soon(self) -> None:
+        """Schedule `_read`. Events run only while all tasks are blocked, so the program has started by then."""
+        if not self._is_read_scheduled:
+            self._is_read_scheduled = True
+            self.clock.call_at(self.clock.now_ns, self._read)
+
+    def _read(self) -> None:
+        """Hand over one line, then let the node's tasks run before the next."""
+        self._is_read_scheduled = False
+        if self.inbox and not self.is_paused and not self.has_exited and self._program is not None:
+            self._program.receive(self.inbox.popleft())
+            self._read_soon()
+
+
+class _PausableTimeout(Scheduled):
+    """A cancel scope whose expiry is deferred while the node is paused."""
+
+    __slots__ = ("_host", "_scope", "_time_ns")
+
+    def __init__(self, host: SimulatedHost, time_ns: int) -> None:
+        super().__init__()
+        self._host = host
+        self._time_ns = time_ns
+        self._scope = trio.CancelScope()
+
+    def __enter__(self) -> trio.CancelScope:
+        self._host.clock.schedule(self._time_ns, self)
+        return self._scope.__enter__()
+
+    def __exit__(self, *failure: Any) -> bool:
+        self.is_cancelled = True
+        return bool(self._scope.__exit__(*failure))
+
+    def run(self) -> None:
+        if self._host.is_paused:
+            self._host.deferred_timers.append(self)
+        else:
+            self._scope.cancel()
+
+
+class _PausableWakeup(Wakeup):
+    """A wakeup that is deferred while the node is paused."""
+
+    __slots__ = ("_host",)
+
+    def __init__(self, host: SimulatedHost) -> None:
+        super().__init__()
+        self._host = host
+
+    def run(self) -> None:
+        if self._host.is_paused:
+            self._host.deferred_timers.append(self)
+        else:
+            super().run()
+
+
+class _TimedDisk:
+    """Implements `node.host.Disk`: adds the duration of commits to a MemoryDisk."""
+
+    def __init__(self, host: SimulatedHost, disk: MemoryDisk) -> None:
+        self._host = host
+        self._disk = disk
+        self._commit_timer: Scheduled | None = None
+
+    def load(self, lost: int) -> dict[str, bytes]:
+        return self._disk.load(lost)
+
+    async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
+        """Make the writes durable after `seconds`. The disk keeps working while the node is paused."""
+        self._host.raise_if_exited()
+        self._disk.begin_sync(writes)
+        done_ns = self._host.clock.now_ns + to_ns(seconds)
+        self._commit_timer = self._host.clock.call_at(done_ns, self._disk.finish_sync)
+        await self._host.sleep_until(done_ns)
+
+    def crash(self) -> None:
+        if self._commit_timer is not None:
+            self._commit_timer.cancel()
+        self._disk.crash()

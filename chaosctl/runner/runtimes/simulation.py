@@ -1,0 +1,200 @@
+"""The deterministic runtime: all nodes are tasks of one `trio.run`, with a virtual clock and disks in memory.
+
+A run is a pure function of the experiment, the seed and the code. Time passes only from one *event* to the next: an
+event is a callback on the clock, such as the arrival of a message. Each start of a node, called an *incarnation*, runs
+on a new `SimulatedHost`.
+
+The nodes' output passes through a queue, so `on_line` is never called from inside `deliver`, `kill` or a node's `send`.
+Real processes behave in the same way, so the runner needs no special case.
+"""
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextvars import copy_context
+from functools import partial
+from typing import TypeVar
+
+import trio
+from outcome import Error, capture
+
+from chaosctl.node.seeds import LazyRandom, random_stream
+from chaosctl.runner.runtimes.delays import MachineDelay, Stall
+from chaosctl.runner.runtimes.fixed_order import run_in_fixed_order
+from chaosctl.runner.runtimes.guard import current_node, forbid_nondeterminism
+from chaosctl.runner.runtimes.memory_disk import MemoryDisk
+from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
+from chaosctl.runner.runtimes.simulated_node import Machine, Program, SimulatedHost
+from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, excerpt_of
+from chaosctl.runner.runtimes.virtual_clock import VirtualClock
+from chaosctl.runner.runtimes.watchdog import stop_busy_loops
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_S
+
+T = TypeVar("T")
+
+ProgramFactory = Callable[[Launch, SimulatedHost], Program]
+"""Creates the program of one incarnation of a node."""
+
+
+def run_simulated(
+    seed: int,
+    main: Callable[["Simulation"], Awaitable[T]],
+    create_program: ProgramFactory | None = None,
+    events_per_s: int = NS_PER_S,
+    is_interrupted: Callable[[], bool] = lambda: False,
+) -> T:
+    """Call `main` with a new Simulation and return its result.
+
+    `create_program` is called whenever `main` starts a node. `events_per_s` limits the average number of events per
+    simulated second, by default to one per nanosecond. `is_interrupted` returns True once the user has interrupted the
+    run; see `watchdog.py`.
+
+    After a deadlock, a busy loop or a flood of events, this cancels `main` and raises LimitReached.
+    """
+    clock = VirtualClock(LazyRandom(seed, "instants"), events_per_s)
+    results: list[T] = []  # Stays empty if the clock cancels `main`.
+
+    async def run_main() -> None:
+        try:
+            with clock.scope:
+                async with trio.open_nursery() as nursery:
+                    simulation = Simulation(seed, clock, nursery, create_program or _no_program)
+                    try:
+                        results.append(await main(simulation))
+                    finally:
+                        simulation.end()
+        finally:
+            clock.is_over = True
+
+    scheduler_seed = random_stream(seed, "scheduler").getrandbits(64)
+    with forbid_nondeterminism(), stop_busy_loops(clock, is_interrupted):
+        outcome = capture(run_in_fixed_order, run_main, clock, scheduler_seed)
+
+    # When the clock ends a run, it cancels all tasks, and they may raise errors of their own. Those are only
+    # consequences, so we prefer the clock's failure to them. Ctrl-C takes precedence over both.
+    if isinstance(outcome, Error) and isinstance(outcome.error, KeyboardInterrupt):
+        raise outcome.error
+    if clock.failure is not None:
+        raise clock.failure
+    if isinstance(outcome, Error):
+        raise _unwrap_groups(outcome.error)
+    return results[0]
+
+
+class Simulation:
+    """Implements `Runtime` in simulated time. Use `run_simulated` to create one."""
+
+    name = "simulation"
+    slowdown = 1.0
+
+    def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, create_program: ProgramFactory) -> None:
+        self.on_line: Callable[[str, bytes], None] = _ignore
+        self.on_exit: Callable[[str, int, int], None] = _ignore
+        self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
+        self.call_at = clock.call_at
+        self.sleep_until = clock.sleep_until
+        self._seed = seed
+        self._clock = clock
+        self._nursery = nursery
+        self._create_program = create_program
+        self._machines: dict[str, Machine] = {}
+        self._hosts: dict[str, SimulatedHost] = {}
+        self._lines: deque[tuple[str, bytes]] = deque()
+
+    def now_ns(self) -> int:
+        return self._clock.now_ns
+
+    def start(self, launch: Launch) -> None:
+        """Start a node of a built-in pattern. Raises RunError for a command, which needs real processes."""
+        if launch.command is not None:
+            raise RunError(f"{launch.node}: only built-in patterns can be simulated. Use real processes.")
+        machine = self._machine(launch.node)
+        if launch.wipe:
+            machine.disk.wipe()
+        host = SimulatedHost(
+            machine,
+            self._clock,
+            partial(self._queue_line, launch.node),
+            partial(self._queue_exit, launch.node, launch.incarnation),
+        )
+        self._hosts[launch.node] = host
+
+        # The node's tasks inherit this context, from which the guard knows whose code is running.
+        context = copy_context()
+        context.run(current_node.set, launch.node)
+        create_program = partial(self._create_program, launch)
+        context.run(partial(self._nursery.start_soon, host.run_program, create_program))
+
+    def kill(self, node: str) -> None:
+        self._hosts[node].end(KILLED_STATUS)
+
+    def pause(self, node: str) -> None:
+        self._hosts[node].pause()
+
+    def resume(self, node: str) -> None:
+        self._hosts[node].resume()
+
+    def deliver(self, node: str, line: bytes) -> bool:
+        return self._hosts[node].deliver(line)
+
+    def take_delay(self) -> MachineDelay:
+        """Return no delay: simulated time stands still while the machine is busy."""
+        return MachineDelay()
+
+    def peek_stalls(self) -> tuple[Stall, ...]:
+        return ()
+
+    def kept_waiting_ns(self, node: str) -> int:  # noqa: ARG002 - no simulated node waits for a CPU.
+        return 0
+
+    def unread_line_count(self, node: str) -> int:
+        return len(self._hosts[node].inbox)
+
+    def stderr_excerpt(self, node: str) -> StderrExcerpt:
+        start = self._hosts[node].stderr_start
+        return excerpt_of("".join(self._machine(node).stderr[start:]))
+
+    def stderr(self, node: str) -> str:
+        """Return all that the node wrote to stderr, over all its incarnations."""
+        return "".join(self._machine(node).stderr)
+
+    def end(self) -> None:
+        """Kill all nodes without calling `on_exit`, and discard pending events."""
+        self.on_exit = _ignore
+        for node in self._hosts:
+            self.kill(node)
+        self._clock.clear()
+
+    def _machine(self, node: str) -> Machine:
+        if node not in self._machines:
+            self._machines[node] = Machine(node, MemoryDisk(LazyRandom(self._seed, f"disk/{node}")))
+        return self._machines[node]
+
+    def _queue_line(self, node: str, line: bytes) -> None:
+        self._lines.append((node, line))
+        if len(self._lines) == 1:  # Otherwise a call is already scheduled, and will report this line too.
+            self._clock.call_at(self._clock.now_ns, self._report_lines)
+
+    def _report_lines(self) -> None:
+        lines, self._lines = self._lines, deque()
+        for node, line in lines:
+            self.on_line(node, line)
+
+    def _queue_exit(self, node: str, incarnation: int, status: int) -> None:
+        """Schedule `on_exit` behind the lines that are already queued."""
+        self._clock.call_at(self._clock.now_ns, lambda: self.on_exit(node, incarnation, status))
+
+
+def _no_program(launch: Launch, _host: SimulatedHost) -> Program:
+    raise RunError(f"{launch.node}: this simulation was made without nodes")
+
+
+def _ignore(*_args: object) -> None:
+    """Default for callbacks that are not set."""
+
+
+def _unwrap_groups(error: BaseException) -> BaseException:
+    """Unwrap exception groups that contain a single exception."""
+    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    return error

@@ -1,0 +1,35 @@
+"""Workloads, which choose the operations of a run, and the clients that send them.
+
+- `workload`: the base class. Start here. Most other modules define one workload, or a family of them.
+- `clients`: sends the operations at the times from `arrivals`, through the clients of a `client_pool`.
+- `replies`: decides whether a reply means that the operation happened, did not happen, or may have happened.
+- `operation_log`: writes the operations to the history, the record that checks and metrics read.
+"""
+
+WORKLOADS: dict[str, str] = {
+    "echo": "chaosctl.runner.workloads.maelstrom:Echo",
+    "unique-ids": "chaosctl.runner.workloads.maelstrom:UniqueIds",
+    "broadcast": "chaosctl.runner.workloads.maelstrom:Broadcast",
+    "g-set": "chaosctl.runner.workloads.maelstrom:GSet",
+    "g-counter": "chaosctl.runner.workloads.maelstrom:GCounter",
+    "pn-counter": "chaosctl.runner.workloads.maelstrom:PnCounter",
+    "kafka": "chaosctl.runner.workloads.kafka:Kafka",
+    "key-value": "chaosctl.runner.workloads.key_value:KeyValue",
+    "queue": "chaosctl.runner.workloads.queue:Queue",
+    "lock": "chaosctl.runner.workloads.lock:Lock",
+    "set": "chaosctl.runner.workloads.mergeable:Set",
+    "counter": "chaosctl.runner.workloads.mergeable:Counter",
+    "leadership": "chaosctl.runner.workloads.consensus:Leadership",
+    "consensus": "chaosctl.runner.workloads.consensus:Consensus",
+    "suspects": "chaosctl.runner.workloads.consensus:Suspects",
+    "tasks": "chaosctl.runner.workloads.tasks:Tasks",
+    "fenced-work": "chaosctl.runner.workloads.consensus:FencedWork",
+    "bank": "chaosctl.runner.workloads.bank:Bank",
+    "order": "chaosctl.runner.workloads.order:OrderWorkload",
+    "account": "chaosctl.runner.workloads.account:Account",
+    "txn-list-append": "chaosctl.runner.workloads.txn:TxnListAppend",
+    "txn-rw-register": "chaosctl.runner.workloads.txn:TxnRwRegister",
+    "shop": "chaosctl.runner.workloads.shop:Shop",
+    "application": "chaosctl.runner.workloads.application:ApplicationWorkload",
+}
+"""For each `workload.kind` of an experiment file, its class as "module:Class". A run imports only its own."""

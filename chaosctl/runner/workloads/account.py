@@ -1,0 +1,117 @@
+"""The `account` workload: deposits and withdrawals on one replicated account.
+
+It shows the cost of a split brain, in which two nodes both act as the primary. If both pay out, the account is
+overdrawn, or the entries of one side are lost.
+
+Each deposit or withdrawal is an *entry* with a unique number. The *statement* lists all entries in order, and an
+entry's *place* is its position there.
+
+    operation  value                        result
+    deposit    {"number": 7, "amount": 10}  the same, with its "place" and the new "balance"
+    withdraw   {"number": 8, "amount": 5}   likewise
+    balance    null                         {"place": ..., "balance": ...}
+    statement  null                         [[7, 10], [8, -5]], pairs of number and signed amount
+"""
+
+from itertools import count
+from random import Random
+from typing import Any, ClassVar, Literal
+
+from chaosctl.runner.workloads.workload import (
+    BUSINESS_REFUSAL,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+    require_int,
+)
+
+READS = frozenset({"balance", "statement"})
+"""The operations that take no amount and change nothing."""
+
+
+class AccountOptions(Options, frozen=True):
+    """What clients do with the account. All other operations are withdrawals."""
+
+    deposits: Share = 0.3
+    """Share of deposits."""
+    reads: Share = 0.1
+    """Share of requests for the balance."""
+    most: Count = 20
+    """Highest amount. The lowest is 1."""
+    opening: int | None = None
+    """Opening balance of your own nodes."""
+    retry: Literal["no", "elsewhere"] = "no"
+
+    def shares(self) -> dict[str, float]:
+        return {
+            "balance": self.reads,
+            "deposit": self.deposits,
+            "withdraw": 1 - self.reads - self.deposits,
+            "statement": 0,
+        }
+
+
+class Account(Workload):
+    """Clients `deposit` and `withdraw`, and ask for the `balance`. Each account entry has a unique number.
+
+    The answer contains the position in the statement. A withdrawal fails if the balance is too low. At the end,
+    clients request the whole statement from every node.
+    """
+
+    Options = AccountOptions
+    options: AccountOptions
+    operations = ("deposit", "withdraw", "balance", "statement")
+    refusals: ClassVar[Refusals] = {"withdraw": BUSINESS_REFUSAL}
+    exhaustible = frozenset({"withdraw"})
+    idempotent = READS
+
+    def __post_init__(self) -> None:
+        self._next_number = count(1)
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        """Return a read of the balance, a deposit or a withdrawal. Only the final reads ask for the statement."""
+        roll = random.random()
+        if roll < self.options.reads:
+            return Invocation("balance")
+        f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
+        return self._new_entry(f, amount=random.randint(1, self.options.most))
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Accept an amount for a deposit or withdrawal, and no value otherwise."""
+        if f in READS:
+            if value is not None:
+                raise ValueError(f"a {f} takes no value")
+            return Invocation(f)
+        if not isinstance(value, int) or value < 1:
+            raise ValueError(f"a {f} takes an amount, from 1")
+        return self._new_entry(f, amount=value)
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return None if f in READS else value["amount"]
+
+    def request(self, invocation: Invocation) -> Body:
+        """Send deposits and withdrawals as `book`, with a signed amount."""
+        if invocation.f in READS:
+            return {"type": invocation.f}
+        sign = 1 if invocation.f == "deposit" else -1
+        return {"type": "book", "number": invocation.value["number"], "amount": sign * invocation.value["amount"]}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Return a statement as [number, amount] pairs. Other results get the entry's position and the balance."""
+        if invocation.f == "statement":
+            return Outcome("ok", [[require_int(number), require_int(amount)] for number, amount in reply["entries"]])
+        entry = {"place": require_int(reply["place"]), "balance": require_int(reply["balance"])}
+        if invocation.f == "balance":
+            return Outcome("ok", entry)
+        return Outcome("ok", invocation.value | entry)
+
+    def final(self) -> list[Invocation]:
+        return [Invocation("statement", node=node, final=True) for node in self.nodes]
+
+    def _new_entry(self, f: str, amount: int) -> Invocation:
+        return Invocation(f, {"number": next(self._next_number), "amount": amount})

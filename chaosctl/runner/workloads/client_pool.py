@@ -1,0 +1,139 @@
+"""The state of a run's clients: which exist, which are idle, and what each one waits for.
+
+*Regular* clients are those that the experiment file asks for. If all clients of a node are busy, the pool adds a
+*spare* one. Otherwise a node that hangs would block its clients and get no further operations, and its outage would
+look smaller than it is.
+
+A client has a fixed `number`, but its name changes. After an operation whose outcome is unknown, `renew` gives it a new
+process number and ID, as in Jepsen. So no process in the history ever has two operations under way.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable
+from itertools import count
+
+import msgspec
+
+from chaosctl.runner.workloads.operation_log import Sender
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.units import NS_PER_MS
+
+MAX_OVERHEAD_NS = 5 * NS_PER_MS
+"""Latency leaves out at most this much of chaosctl's own time.
+
+During a longer stall of chaosctl, the service may have been stalled too. To subtract all of it would hide that.
+"""
+
+
+class ClientPool:
+    """Creates clients, and lends out the idle ones. Each client belongs to one node, its home."""
+
+    def __init__(self, nodes: tuple[str, ...], regular_count: int, max_clients: int) -> None:
+        self._max_per_node = max_clients // len(nodes)
+        self._process_numbers = count()
+        self._clients: list[Client] = []
+        self._by_id: dict[str, Client] = {}  # Former IDs too: late replies are still addressed to them.
+        self._count_by_node: Counter[str] = Counter()
+        self._idle_regulars: defaultdict[str, deque[Client]] = defaultdict(deque)
+        self._idle_spares: defaultdict[str, list[Client]] = defaultdict(list)
+
+        self.regulars = [self._create(nodes[number % len(nodes)], is_spare=False) for number in range(regular_count)]
+        for client in self.regulars:
+            self.release(client)
+
+    def acquire(self, node: str) -> Client | None:
+        """Take an idle client of a node, or create one. Return None if the node has its maximum, and all are busy."""
+        # Regular clients come first. Checks such as read-your-writes compare the operations of one client, so they find
+        # more if a few clients send many operations each.
+        if self._idle_regulars[node]:
+            return self._idle_regulars[node].popleft()
+        if self._idle_spares[node]:
+            return self._idle_spares[node].pop()
+        if self._count_by_node[node] < self._max_per_node:
+            return self._create(node, is_spare=True)
+        return None
+
+    def acquire_regular(self, client: Client) -> None:
+        """Take one particular regular client, which must be idle."""
+        self._idle_regulars[client.home].remove(client)
+
+    def release(self, client: Client) -> None:
+        """Take back a client that has nothing more to send."""
+        if client.is_spare:
+            self._idle_spares[client.home].append(client)
+        else:
+            self._idle_regulars[client.home].append(client)
+
+    def find(self, client_id: str) -> Client | None:
+        """Return the client that has or had this ID."""
+        return self._by_id.get(client_id)
+
+    def pending(self) -> list[PendingOperation]:
+        """Return all operations under way."""
+        return [client.pending for client in self._clients if client.pending is not None]
+
+    def new_sender(self) -> Sender:
+        """Return a process number and a client ID that were never used."""
+        process = next(self._process_numbers)
+        return Sender(process, f"c{process + 1}")
+
+    def renew(self, client: Client) -> None:
+        """Give a client a new process number and ID, because its last operation may still be running under the old."""
+        client.sender = self.new_sender()
+        client.msg_id = 0
+        self._by_id[client.id] = client
+
+    def _create(self, home: str, *, is_spare: bool) -> Client:
+        client = Client(number=len(self._clients), home=home, is_spare=is_spare, sender=self.new_sender())
+        self._clients.append(client)
+        self._by_id[client.id] = client
+        self._count_by_node[home] += 1
+        return client
+
+
+class Client(msgspec.Struct, eq=False):
+    """A client, which has at most one operation under way."""
+
+    number: int
+    """Identifies it to the workload. Unlike `sender`, this never changes."""
+    home: str
+    """The node whose side of a partition it shares."""
+    is_spare: bool
+    sender: Sender
+    msg_id: int = 0
+    """Only a reply to this message is accepted."""
+    pending: PendingOperation | None = None
+
+    @property
+    def id(self) -> str:
+        """Its current address on the network."""
+        return self.sender.client_id
+
+
+class PendingOperation(msgspec.Struct, eq=False):
+    """An operation that was sent and has not ended."""
+
+    client: Client
+    invocation: Invocation
+    node: str
+    """The node that was asked last."""
+    sent_ns: int
+    cancel_timeout: Callable[[], object]
+    lag_ns: int = 0
+    """How long after the operation was due chaosctl got to it."""
+    delivered_ns: int = 0
+    """When the request reached the adapter, the process that translates it for a real service."""
+    overhead_ns: int = 0
+    """Time that chaosctl itself added to the operation, which latency metrics leave out."""
+    found_node_down: bool = False
+    """Whether the request reached only a node that was down, and so cannot take effect."""
+
+    def measure_overhead(self, answered_ns: int, service_ns: int) -> None:
+        """Set `overhead_ns` to the time that the adapter added, plus that by which chaosctl was late in sending.
+
+        If the adapter had the request for 3 ms and the service took 2 ms (`service_ns`), the adapter has added 1 ms.
+        """
+        adapter_ns = max(0, answered_ns - self.delivered_ns - service_ns)
+        self.overhead_ns = min(self.lag_ns + adapter_ns, MAX_OVERHEAD_NS)

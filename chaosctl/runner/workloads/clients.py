@@ -1,0 +1,495 @@
+"""The clients of a run: they send the workload's operations and record how each one ends.
+
+A client has one operation under way at a time. It belongs to one node, its `home`, and shares that node's side of a
+partition. With `rate = 100`, a write goes through these steps:
+
+    _generate         At a time that the seed chose, the workload makes up a write for n2.
+    _submit           An idle client of n2 takes it. If all are busy, it waits in the backlog of n2.
+    _invoke           The client records the write in the history, sends it, and starts its timeout.
+    receive           The reply arrives, or else `_time_out` gives up.
+    _complete         The client records the outcome, and takes its next operation.
+
+This is an open loop: operations are due whether or not earlier ones have ended. Without a `rate` the loop is closed,
+and a client gets a new operation when its last one has ended.
+
+Besides this load, the runner has the clients send probes, which test the system around a fault and count in no metric,
+and final reads, which show the checks what the system has kept.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from itertools import cycle
+from typing import NamedTuple, Protocol
+
+import msgspec
+
+from chaosctl.analysis.history.records import NOT_SENT, Operation
+from chaosctl.experiment.model import WorkloadTable
+from chaosctl.node.messages import ErrorCode
+from chaosctl.node.seeds import random_stream
+from chaosctl.runner.workloads.arrivals import arrivals
+from chaosctl.runner.workloads.client_host import ClientHost
+from chaosctl.runner.workloads.client_pool import Client, ClientPool, PendingOperation
+from chaosctl.runner.workloads.final_reads import FinalReads
+from chaosctl.runner.workloads.operation_log import OperationLog, Sender
+from chaosctl.runner.workloads.replies import outcome_of, outcome_without_reply
+from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload
+from chaosctl.support.units import NS_PER_MS, to_ns
+
+REDIRECT_PAUSE_NS = 5 * NS_PER_MS
+"""A client that is refused without a hint waits this long before it tries the next node."""
+
+BACKOFF_NS = 200 * NS_PER_MS
+"""If the workload repeats an operation that has ended, the nth repetition waits n times this long."""
+
+MAX_LAG_NS = 100 * NS_PER_MS
+"""If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
+
+MAX_BACKLOG_SHARE = 0.9
+"""Share of the timeout that an operation may wait for a client. The rest is for its answer."""
+
+# Reasons why an operation was not sent, as the history gives them.
+RATE_NOT_KEPT = "chaosctl could not keep the rate"
+ALL_CLIENTS_BUSY = "all clients were busy (workload.max_clients)"
+NODE_IS_SILENT = "the node had stopped answering"
+
+
+class Clients:
+    """Drives all clients of a run. `nodes` are the nodes that serve clients.
+
+    Attributes:
+        tally: Counts of the operations so far.
+        pending_probes: The number of probes that have not ended.
+        final_reads: Those of the last `send_final_reads` that are unsent, and those that must be sent again.
+        on_outcome: Called at the end of each operation that was sent.
+        shed_filter: If it returns True for an operation of the load and its node, the operation fails unsent.
+
+    """
+
+    def __init__(
+        self, settings: WorkloadTable, workload: Workload, nodes: tuple[str, ...], host: ClientHost, seed: int
+    ) -> None:
+        self._settings = settings
+        self._workload = workload
+        self._nodes = nodes
+        self._host = host
+        self._seed = seed
+        self._random = random_stream(seed, "workload")
+        self._timeout_ns = to_ns(settings.timeout)
+        self._log = OperationLog(workload, host.now_ns, host.operation)
+        regular_count = max(settings.client_count(len(nodes)), len(nodes))  # Every node needs one.
+        self._pool = ClientPool(nodes, regular_count, settings.max_clients)
+
+        self._is_load_running = False
+        self._backlogs: defaultdict[str, deque[DueOperation]] = defaultdict(deque)
+        self._last_reply_ns: defaultdict[str, int] = defaultdict(int)
+        self._silent_nodes: set[str] = set()  # They have answered nothing for a whole timeout.
+
+        self.tally = self._log.tally
+        self.pending_probes = 0
+        self.final_reads = FinalReads()
+        self.on_outcome: list[OutcomeCallback] = []
+        self.shed_filter: Callable[[Invocation, str], bool] | None = None
+
+    # The stages of a run.
+
+    def start_load(self) -> None:
+        """Start generating operations, unless the experiment has a script or a rate of 0."""
+        if self._settings.script or self._settings.rate == 0:
+            return
+        self._is_load_running = True
+        if self._settings.rate is None:
+            self._start_closed_loop()
+        else:
+            self._start_open_loop(self._settings.rate)
+
+    def send_scripted(self, invocation: Invocation) -> None:
+        """Send one operation now. If it names no node, the nodes take turns."""
+        node = self._nodes[self.tally.invoked % len(self._nodes)]
+        self._submit(DueOperation(invocation, self._host.now_ns()), node)
+
+    def end_load(self) -> None:
+        """Stop generating operations. Those under way may still end."""
+        self._is_load_running = False
+
+    def send_probe(self, invocation: Invocation, node: str) -> None:
+        """Send one extra operation now, from a client of this node, or of the first node if this one has no clients.
+
+        It is marked as a probe, which metrics ignore, only while the load is running.
+        """
+        invocation = msgspec.structs.replace(invocation, probe=self._is_load_running)
+        if invocation.probe:
+            self.pending_probes += 1
+        self._submit(DueOperation(invocation, self._host.now_ns()), node if node in self._nodes else self._nodes[0])
+
+    def send_final_reads(self, reads: list[Invocation]) -> None:
+        """Send final reads once, one after another on each client of the experiment file."""
+        self.final_reads.start_round(reads)
+        for client in self._pool.regulars:
+            if self.final_reads.unsent and client.pending is None:
+                self._pool.acquire_regular(client)
+                self._assign_next(client)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no operation is under way and none is left to send."""
+        return not self.final_reads.unsent and not self._pool.pending()
+
+    def has_pending_since(self, time_ns: int) -> bool:
+        """Return whether an operation that was sent by then is still under way."""
+        return any(pending.sent_ns <= time_ns for pending in self._pool.pending())
+
+    # Called by the router, which carries all messages.
+
+    def find_client(self, client_id: str) -> Client | None:
+        """Return the client that has or had this name on the network."""
+        return self._pool.find(client_id)
+
+    def receive(self, client_id: str, body: bytes) -> bool:
+        """Take a reply. Return False if the client no longer waits for it."""
+        reply = msgspec.json.decode(body)
+        pending = self._find_pending(client_id, reply.get("in_reply_to"))
+        if pending is None:
+            return False
+
+        outcome = outcome_of(self._workload, pending.invocation, reply)
+        # An info outcome, such as an error "timeout", does not show that the node works.
+        if outcome.type != "info":
+            self._last_reply_ns[pending.node] = self._host.now_ns()
+            self._silent_nodes.discard(pending.node)
+
+        if outcome.type == "fail" and self._may_redirect(pending, reply):
+            is_redirected = self._try_redirect(pending, reply)
+            if is_redirected:
+                return True
+        self._complete(pending, outcome, pending.overhead_ns)
+        return True
+
+    def adapter_received(self, client_id: str) -> None:
+        """Note that a request has reached the adapter, the process that translates it for a real service.
+
+        A duplicate of the request may overwrite this with a later time. That is safe: the overhead then seems smaller,
+        so latency metrics never leave out too much.
+        """
+        client = self._pool.find(client_id)
+        if client is not None and client.pending is not None:
+            client.pending.delivered_ns = self._host.now_ns()
+
+    def adapter_answered(self, client_id: str, msg_id: int | None, service_ns: int) -> None:
+        """Note that the adapter is about to send its answer, for which the service itself took `service_ns`."""
+        pending = self._find_pending(client_id, msg_id)
+        if pending is not None:
+            pending.measure_overhead(self._host.now_ns(), service_ns)
+
+    def may_have_sent(self, client_id: str, msg_id: int | None) -> bool:
+        """Return whether this client may have sent a request with that msg_id.
+
+        The router asks this to tell a late reply from a reply to a request that never existed.
+        """
+        client = self._pool.find(client_id)
+        if client is None or client.id != client_id:
+            return True  # The client has a new ID by now, and we no longer know what it sent under this one.
+        return msg_id is not None and 0 < msg_id <= client.msg_id
+
+    def node_crashed(self, node: str) -> None:
+        """End the operations that the node had received, if clients notice a broken connection (`hang_up`)."""
+        if not self._settings.hang_up:
+            return
+        for pending in self._pending_at(node):
+            if not pending.found_node_down:
+                self._end_unanswered(pending, "connection-broken")
+
+    def connection_broke(self, client_id: str, msg_id: int | None) -> None:
+        """End the operation whose request or answer a reset has lost."""
+        pending = self._find_pending(client_id, msg_id)
+        if pending is not None:
+            self._end_unanswered(pending, "connection-broken")
+
+    def request_found_node_down(self, client_id: str, msg_id: int | None) -> None:
+        """With `workload.hang_up`, note that the only copy of a request reached a node that was down.
+
+        The operation cannot take effect any more. It fails when the node restarts, or at its timeout.
+        """
+        pending = self._find_pending(client_id, msg_id)
+        if self._settings.hang_up and pending is not None:
+            pending.found_node_down = True
+
+    def node_restarted(self, node: str) -> None:
+        """End the operations that were sent to a node while it was down."""
+        for pending in self._pending_at(node):
+            if pending.found_node_down:
+                self._end_undelivered(pending)
+
+    # Generating the load.
+
+    def _start_closed_loop(self) -> None:
+        client_count = self._settings.client_count(len(self._nodes))
+        for client in self._pool.regulars[:client_count]:
+            self._pool.acquire_regular(client)
+            self._assign_next(client)
+
+    def _start_open_loop(self, rate: float) -> None:
+        # Each arrival starts `burst` operations, so arrivals must be that much rarer than operations.
+        times = arrivals(rate / self._settings.burst, random_stream(self._seed, "arrivals"))
+        # Clients take turns, and every node must get the same share of the load. So the same number of clients takes
+        # part for each node: with 7 clients and 3 nodes, only the first 6.
+        clients_per_node = len(self._pool.regulars) // len(self._nodes)
+        turns = cycle(self._pool.regulars[: clients_per_node * len(self._nodes)])
+        self._schedule_arrival(times, turns)
+
+    def _schedule_arrival(self, times: Iterator[int], turns: Iterator[Client]) -> None:
+        """Set a timer for the next arrival. That timer sets the following one, until the load ends."""
+        due_ns = next(times)
+
+        def arrive() -> None:
+            if self._is_load_running:
+                self._schedule_arrival(times, turns)
+                for _ in range(self._settings.burst):
+                    self._generate(due_ns, next(turns))
+
+        self._host.call_at(due_ns, arrive)
+
+    def _generate(self, due_ns: int, client: Client) -> None:
+        """Choose the operation that is due at this client's node. Any idle client of that node may send it."""
+        invocation = self._workload.next(client.number, self._random)
+        if invocation is None:
+            return
+        lag_ns = self._host.now_ns() - due_ns
+        due = DueOperation(invocation, due_ns, lag_ns)
+        self._count_lag(lag_ns)
+
+        if lag_ns > self._timeout_ns:
+            self._record_not_sent(due, client.home, RATE_NOT_KEPT)
+        elif self._should_shed(invocation, client.home):
+            self._record_not_sent(due, client.home, NODE_IS_SILENT)
+        else:
+            self._submit(due, client.home)
+
+    def _count_lag(self, lag_ns: int) -> None:
+        """Count how late chaosctl's timer was for an operation, so that the runner can report an overloaded machine.
+
+        An operation that is a whole timeout late is not even sent. It counts as late, however short that timeout is.
+        """
+        if lag_ns > MAX_LAG_NS or lag_ns > self._timeout_ns:
+            self.tally.lagged += 1
+        self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
+
+    def _should_shed(self, invocation: Invocation, node: str) -> bool:
+        """Return whether to drop an operation of the load instead of sending it.
+
+        Some operations, such as adding 1 to a counter, leave no trace by which a read could identify them
+        (`Workload.ambiguous`). Each one without an answer widens the range of results that the checks must accept. So a
+        node that has stopped answering gets only one at a time, which is enough to notice its return.
+        """
+        is_limited = invocation.f in self._workload.ambiguous and node in self._silent_nodes
+        if is_limited and any(pending.invocation.f == invocation.f for pending in self._pending_at(node)):
+            return True
+        return self.shed_filter is not None and self.shed_filter(invocation, node)
+
+    # Finding a client for an operation.
+
+    def _submit(self, due: DueOperation, home: str) -> None:
+        """Give an operation to a client of the node that it names, or else of `home`."""
+        if due.invocation.node in self._nodes:
+            home = due.invocation.node
+        client = self._pool.acquire(home)
+        if client is None:
+            # The operation would wait for a client even if our timer had been on time. So its lag is no overhead.
+            self._backlogs[home].append(due._replace(lag_ns=0))
+        else:
+            self._invoke(client, due)
+
+    def _record_not_sent(self, due: DueOperation, home: str, why: str) -> None:
+        """Record an operation that was due but is not sent. It has failed for certain."""
+        sender = self._pool.new_sender()
+        node = due.invocation.node or home
+        self._log.record_invocation(sender, node, due.invocation, due.time_ns)
+        self._record_outcome(sender, node, due.invocation, Outcome("fail", error=[NOT_SENT, why]))
+
+    def _assign_next(self, client: Client) -> None:
+        """Have a free client send its next operation, or return it to the pool if there is none."""
+        now_ns = self._host.now_ns()
+        self._expire_backlog(client.home, now_ns)
+        due = self._take_next(client, now_ns)
+        if due is None:
+            self._pool.release(client)
+        else:
+            self._invoke(client, due)
+
+    def _take_next(self, client: Client, now_ns: int) -> DueOperation | None:
+        """Take an operation from the node's backlog, or else a final read, or else a new one of a closed loop."""
+        backlog = self._backlogs[client.home]
+        if backlog:
+            return backlog.popleft()
+        if self.final_reads.unsent:
+            return DueOperation(self.final_reads.unsent.popleft(), now_ns)
+
+        is_closed_loop = self._is_load_running and self._settings.rate is None
+        if not is_closed_loop or client.is_spare:
+            return None
+        invocation = self._workload.next(client.number, self._random)
+        return None if invocation is None else DueOperation(invocation, now_ns)
+
+    def _expire_backlog(self, home: str, now_ns: int) -> None:
+        """Fail the operations that have waited so long for a client that no time is left for an answer."""
+        backlog = self._backlogs[home]
+        while backlog and now_ns - backlog[0].time_ns > MAX_BACKLOG_SHARE * self._timeout_ns:
+            self._record_not_sent(backlog.popleft(), home, ALL_CLIENTS_BUSY)
+
+    # Sending an operation.
+
+    def _invoke(self, client: Client, due: DueOperation) -> None:
+        node = due.invocation.node or client.home
+        now_ns = self._host.now_ns()
+        # The timeout starts now, even if the operation has waited in the backlog. Its answer may then come too late to
+        # count as available, but it still tells the checks whether the operation took effect.
+        timer = self._host.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
+        client.pending = PendingOperation(
+            client, due.invocation, node, sent_ns=now_ns, cancel_timeout=timer.cancel, lag_ns=due.lag_ns
+        )
+        self._log.record_invocation(client.sender, node, due.invocation, due.time_ns)
+        self._send(client.pending)
+
+    def _send(self, pending: PendingOperation) -> None:
+        pending.client.msg_id += 1
+        pending.found_node_down = False
+        body = self._workload.request(pending.invocation) | {"msg_id": pending.client.msg_id}
+        if pending.invocation.extra:
+            body |= pending.invocation.extra
+        self._host.send(pending.client.id, pending.node, body)
+
+    # Asking another node after a refusal, with `retry = "elsewhere"`.
+
+    def _may_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
+        """Return whether a refused operation may go to another node, as a write may after a follower refused it."""
+        return (
+            self._settings.options.get("retry") == "elsewhere"
+            and pending.invocation.node is None
+            and refusal.get("code") == ErrorCode.TEMPORARILY_UNAVAILABLE
+        )
+
+    def _try_redirect(self, pending: PendingOperation, refusal: Body) -> bool:
+        """Send an operation to the leader that the refusal names, or to the next node. False if no time is left."""
+        leader = refusal.get("leader")
+        if leader in self._nodes and leader != pending.node:
+            pending.node = leader
+            self._send(pending)
+            return True
+        return self._try_next_node(pending)
+
+    def _try_next_node(self, pending: PendingOperation) -> bool:
+        """Send an operation to the next node after a pause. Return False if it would time out before that."""
+        resend_ns = self._host.now_ns() + REDIRECT_PAUSE_NS
+        if resend_ns >= pending.sent_ns + self._timeout_ns:
+            return False
+        position = self._nodes.index(pending.node)
+        pending.node = self._nodes[(position + 1) % len(self._nodes)]
+        client_id = pending.client.id
+        msg_id = pending.client.msg_id
+
+        def resend() -> None:
+            if self._find_pending(client_id, msg_id) is pending:  # It may have ended during the pause.
+                self._send(pending)
+
+        self._host.call_at(resend_ns, resend)
+        return True
+
+    # Ending an operation.
+
+    def _time_out(self, client: Client) -> None:
+        pending = client.pending
+        assert pending is not None, "the end of an operation cancels its timeout"
+        # The node is silent if it has answered nobody since this request was sent. A node that was down does not count:
+        # requests to it fail for certain, so they do not weaken the checks.
+        if not pending.found_node_down and self._last_reply_ns[pending.node] <= pending.sent_ns:
+            self._silent_nodes.add(pending.node)
+        self._end_unanswered(pending, "net-timeout")
+
+    def _end_unanswered(self, pending: PendingOperation, error: str) -> None:
+        """End an operation that got no answer. It has failed for certain only if no running node received it."""
+        if pending.found_node_down:
+            self._end_undelivered(pending)
+        else:
+            self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
+
+    def _end_undelivered(self, pending: PendingOperation) -> None:
+        self._complete(pending, Outcome("fail", error=["connection-refused"]))
+
+    def _complete(self, pending: PendingOperation, outcome: Outcome, overhead_ns: int = 0) -> None:
+        """Record the end of an operation, schedule a retry if the workload wants one, and reuse the client."""
+        client = pending.client
+        invocation = pending.invocation
+        pending.cancel_timeout()
+        row = self._record_outcome(client.sender, pending.node, invocation, outcome, overhead_ns)
+        for callback in self.on_outcome:
+            callback(invocation, invocation.node or client.home, pending.sent_ns, row)
+
+        if self._is_load_running and not row.is_answer:
+            retry = self._workload.retry(invocation)
+            if retry is not None:
+                self._schedule_retry(retry, client.home)
+
+        client.pending = None
+        client.msg_id += 1  # A late reply to this operation must not match the next one.
+        if outcome.type == "info":  # The operation may still take effect, so the client continues under a new ID.
+            self._pool.renew(client)
+        self._assign_next(client)
+
+    def _schedule_retry(self, invocation: Invocation, home: str) -> None:
+        """Send an operation again after a pause. Metrics count only the first attempt, so retries hide no outage."""
+        retry = msgspec.structs.replace(invocation, probe=True, retries=invocation.retries + 1)
+        due = DueOperation(retry, self._host.now_ns() + retry.retries * BACKOFF_NS)
+
+        def submit() -> None:
+            if self._is_load_running:
+                self._submit(due, home)
+
+        self._host.call_at(due.time_ns, submit)
+
+    def _record_outcome(
+        self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int = 0
+    ) -> Operation:
+        """Tell the workload and the history how an operation ended. The workload may ask for a further final read."""
+        if invocation.probe and not invocation.retries:  # A retry is a probe too, but `send_probe` has not counted it.
+            self.pending_probes -= 1
+        next_final = self._workload.observe(invocation, outcome)
+        row = self._log.record_outcome(sender, node, invocation, outcome, overhead_ns)
+        if invocation.final:
+            self._end_final_read(invocation, row)
+        if next_final is not None:
+            self.final_reads.unsent.append(next_final)
+        return row
+
+    def _end_final_read(self, read: Invocation, row: Operation) -> None:
+        is_answered = row.type == "ok" or (row.refused and read.f in self._workload.exclusive)
+        if is_answered:
+            self.tally.final_answers += 1
+        else:
+            self.final_reads.postpone(read)
+
+    def _find_pending(self, client_id: str, msg_id: int | None) -> PendingOperation | None:
+        """Return the operation that waits for a reply to this message, if any."""
+        client = self._pool.find(client_id)
+        if client is None or client.id != client_id or client.msg_id != msg_id:
+            return None
+        return client.pending
+
+    def _pending_at(self, node: str) -> list[PendingOperation]:
+        return [pending for pending in self._pool.pending() if pending.node == node]
+
+
+class DueOperation(NamedTuple):
+    """An operation and the time at which it should be sent."""
+
+    invocation: Invocation
+    time_ns: int
+    lag_ns: int = 0
+    """How late chaosctl's timer was for it."""
+
+
+class OutcomeCallback(Protocol):
+    """Is told how an operation ended. `first_node` is the node that it was sent to, before any redirect."""
+
+    def __call__(self, invocation: Invocation, first_node: str, sent_ns: int, row: Operation, /) -> None: ...

@@ -1,0 +1,178 @@
+"""The `key-value` workload: reads, writes and compare-and-sets of a few keys, with Maelstrom's lin-kv messages.
+
+    operation  value           result
+    read       [3, null]       [3, 7], or [3, null] if key 3 does not exist
+    write      [3, 8]          the same
+    cas        [3, [8, 9]]     the same, or a failure unless key 3 holds 8
+
+A write that a crash has lost shows only if a client reads the key before the next write. So a run that injects one
+fault after another (runner/steps.py) protects some keys. With the keys 0 to 3:
+
+- `last_writes` writes the keys 3, 2, 1 and 0 just before the crash.
+- `set_data_aside` then replaces the keys 2 and 3 with 4 and 5, so that no client overwrites them.
+- `read_back` reads the keys 2 and 3 through every node, once the system answers again.
+"""
+
+from itertools import count, cycle, islice
+from random import Random
+from typing import Any, ClassVar, Literal
+
+from chaosctl.runner.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+)
+
+CAS_RACE_SHARE = 0.5
+"""Share of races, which are operations sent at the same moment, that consist of compare-and-sets."""
+
+
+class KeyValueOptions(Options, frozen=True):
+    """What clients do. All other operations are writes."""
+
+    keys: Count = 5
+    """Number of keys."""
+    reads: Share = 0.5
+    """Share of reads."""
+    cas: Share = 0.0
+    """Share of compare-and-set operations."""
+    in_a_row: Count = 1
+    """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
+    retry: Literal["no", "elsewhere"] = "no"
+
+    def shares(self) -> dict[str, float]:
+        """Return the highest share of each operation: a cas of an unknown key becomes a write."""
+        return {"read": self.reads, "cas": self.cas, "write": 1 - self.reads}
+
+
+class KeyValue(Workload):
+    """Clients read and write a few keys. Each written value is new, so a read shows which write it saw.
+
+    Values are `[key, value]`. A cas has `[key, [from, to]]`. At the end, clients read every key through every node.
+    """
+
+    Options = KeyValueOptions
+    options: KeyValueOptions
+    operations = ("read", "write", "cas")
+    refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
+    idempotent = frozenset({"read"})
+
+    def __post_init__(self) -> None:
+        self._next_value = count(1)
+        # The latest value of each key that any answer has shown. A cas expects this value, so that it can succeed.
+        self._last_seen: dict[int, int | None] = dict.fromkeys(range(self.options.keys))
+        self._current_key = -1  # The key of the last operation. At first it is none of the keys.
+        self._operations_left_on_key = 0
+        self._keys = list(range(self.options.keys))  # Those in use.
+        self._keys_set_aside: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
+        self._read_back_count = 0  # How many of those were read back.
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        """Return a read, a write of a new value, or a cas from the value that was last seen."""
+        if not self._operations_left_on_key:
+            self._current_key = self._next_key(random)
+            self._operations_left_on_key = self.options.in_a_row
+        self._operations_left_on_key -= 1
+
+        key = self._current_key
+        roll = random.random()
+        if roll < self.options.reads:
+            return Invocation("read", [key, None])
+        value = next(self._next_value)
+        if roll < self.options.reads + self.options.cas and self._last_seen[key] is not None:
+            return Invocation("cas", [key, [self._last_seen[key], value]])
+        return Invocation("write", [key, value])
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return operations on one key: reads and writes, or several cas of which only one may succeed."""
+        key = random.choice(self._keys)
+        old_value = self._last_seen[key]
+        if self.options.cas and old_value is not None and random.random() < CAS_RACE_SHARE:
+            return [Invocation("cas", [key, [old_value, next(self._next_value)]]) for _ in range(count)]
+        # The base class calls `next` once for each operation. Make all those calls use this key.
+        self._current_key = key
+        self._operations_left_on_key = count
+        return super().race(count, random)
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        """Return writes to send just before a crash. They begin with the keys that `set_data_aside` will protect."""
+        keys = islice(cycle(reversed(self._keys)), count)
+        return [Invocation("write", [key, next(self._next_value)]) for key in keys]
+
+    def set_data_aside(self) -> None:
+        """Replace the second half of the keys with new ones, so that no later write hides a loss in them.
+
+        The first half stays in use, to test that the system handles new writes to data that it has recovered.
+        """
+        for slot in range(len(self._keys) // 2, len(self._keys)):
+            new_key = len(self._keys) + len(self._keys_set_aside)  # The lowest number that was never a key.
+            self._keys_set_aside.append(self._keys[slot])
+            self._keys[slot] = new_key
+            self._last_seen[new_key] = None
+        self._operations_left_on_key = 0
+
+    def read_back(self) -> list[Invocation]:
+        """Return a read of each key that was newly set aside, through every node."""
+        keys = self._keys_set_aside[self._read_back_count :]
+        self._read_back_count = len(self._keys_set_aside)
+        return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a read of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""
+        match f, value:
+            case "read", int() | str():
+                return Invocation(f, [value, None])
+            case ("write", [_, _]) | ("cas", [_, [_, _]]):
+                return Invocation(f, value)
+        expected_value = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
+        raise ValueError(f"a {f} takes {expected_value[f]}")
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value[0] if f == "read" else value
+
+    def request(self, invocation: Invocation) -> Body:
+        key, value = invocation.value
+        match invocation.f:
+            case "read":
+                return {"type": "read", "key": key}
+            case "write":
+                return {"type": "write", "key": key, "value": value}
+            case _:
+                old, new = value
+                return {"type": "cas", "key": key, "from": old, "to": new}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Return `[key, value]`, and remember the value for a later cas."""
+        key, value = invocation.value
+        if invocation.f == "read":
+            self._last_seen[key] = reply["value"]
+            return Outcome("ok", [key, reply["value"]])
+        if invocation.f == "write":
+            self._last_seen[key] = value
+        else:
+            _old, new = value
+            self._last_seen[key] = new
+        return Outcome("ok", [key, value])
+
+    def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
+        """Record a read of null. Maelstrom records a failure instead, and so misses a store that forgets keys."""
+        key, _value = invocation.value
+        self._last_seen[key] = None
+        return Outcome("ok", [key, None])
+
+    def final(self) -> list[Invocation]:
+        keys = sorted([*self._keys, *self._keys_set_aside])
+        return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
+
+    def _next_key(self, random: Random) -> int:
+        """Choose a random key. After several operations in a row, choose a different one if possible."""
+        if self.options.in_a_row == 1:
+            return random.choice(self._keys)
+        other_keys = [key for key in self._keys if key != self._current_key]
+        return random.choice(other_keys or [self._current_key])

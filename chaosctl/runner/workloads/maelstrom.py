@@ -1,0 +1,211 @@
+"""Maelstrom's simple workloads: `echo`, `unique-ids`, `broadcast`, `g-set`, `g-counter` and `pn-counter`.
+
+The messages follow Maelstrom's doc/workloads.md, so a node that was written for Maelstrom runs unchanged.
+
+The last four share the class `Commutative`. Clients update one replicated object through any node, and read it. The
+order of the updates does not matter, so all nodes must end with the same result. To test that, clients read every node
+after the load has ended and the nodes have had `settle` seconds to exchange their updates.
+"""
+
+from itertools import count
+from math import ceil, sqrt
+from random import Random
+from typing import Any, ClassVar, Literal
+
+import msgspec
+
+from chaosctl.runner.workloads import workload
+from chaosctl.runner.workloads.workload import MAX_QUOTED_CHARS, Body, Invocation, Options, Outcome, Share, Workload
+
+Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
+
+TREE_FANOUT = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
+"""The number of children of each node in a tree."""
+
+
+class Echo(Workload):
+    """Clients send `echo` with a text, and the node returns the same text.
+
+    Use it to try a new node: the node only has to run and answer.
+    """
+
+    operations = ("echo",)
+    idempotent = frozenset({"echo"})
+
+    def __post_init__(self) -> None:
+        self._echo_count = 0
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        """Use a new text each time, so that the reply to another request cannot pass as correct."""
+        self._echo_count += 1
+        return Invocation("echo", f"Please echo {self._echo_count}")
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        return Invocation(f, value)
+
+    def request(self, invocation: Invocation) -> Body:
+        return {"type": "echo", "echo": invocation.value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        if "echo" not in reply:
+            raise ValueError("an echo_ok without `echo`")
+        return Outcome("ok", reply["echo"])
+
+
+class UniqueIds(Workload):
+    """Clients send `generate`, and the node returns an `id` that it never returned before."""
+
+    operations = ("generate",)
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        return Outcome("ok", reply["id"])
+
+
+# Workloads on one replicated object: a set, a counter, or the messages of a broadcast.
+
+
+class CommutativeOptions(Options, frozen=True):
+    """What clients do."""
+
+    reads: Share = 0.5
+    """Share of reads."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the share of reads, and that of updates under both names that a subclass may give them."""
+        return {"read": self.reads, "add": 1 - self.reads, "broadcast": 1 - self.reads}
+
+
+class BroadcastOptions(CommutativeOptions, frozen=True):
+    """What clients do, and which nodes are neighbours."""
+
+    topology: Topology = "grid"
+    """Neighbours of each node: line, grid, tree2, tree3, tree4 or total."""
+
+
+class Commutative(Workload):
+    """Base class for one replicated object whose updates commute. Clients update it and read it."""
+
+    Options: ClassVar[type[workload.Options]] = CommutativeOptions
+    options: CommutativeOptions
+    operations = ("read", "add")
+    idempotent = frozenset({"read"})
+    settle = 10.0
+    """Seconds without requests before the final reads. This is Maelstrom's default."""
+
+    update_operation: ClassVar[str] = "add"
+    """The name of the operation that is not "read"."""
+    update_field: ClassVar[str] = "element"
+    """The field of a request that carries the update."""
+    read_field: ClassVar[str] = "value"
+    """The field of `read_ok` that carries the result."""
+    read_type: ClassVar[type] = list
+
+    def __post_init__(self) -> None:
+        self._next_element = count()
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        if random.random() < self.options.reads:
+            return Invocation("read")
+        return Invocation(self.update_operation, self.next_update(random))
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return updates to send at the same moment. Reads change nothing, so they cannot conflict."""
+        return [Invocation(self.update_operation, self.next_update(random)) for _ in range(count)]
+
+    def next_update(self, random: Random) -> Any:
+        """Return the argument of the next update."""
+        return next(self._next_element)
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a read, which takes no value, or an update by the value."""
+        if f == "read" and value is not None:
+            raise ValueError("a read takes no value")
+        if f != "read" and value is None:
+            raise ValueError(f"{f} takes what is added")
+        return Invocation(f, value)
+
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "read":
+            return {"type": "read"}
+        return {"type": invocation.f, self.update_field: invocation.value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        if invocation.f != "read":
+            return Outcome("ok", invocation.value)
+        value = reply[self.read_field]
+        if value is None and self.read_type is list:  # Go encodes an empty list as null, and Maelstrom accepts that.
+            value = []
+        if type(value) is not self.read_type:
+            quoted = msgspec.json.encode(value).decode()[:MAX_QUOTED_CHARS]
+            raise ValueError(f"a read_ok whose `{self.read_field}` is {quoted}")
+        return Outcome("ok", value)
+
+    def final(self) -> list[Invocation]:
+        return [Invocation("read", node=node, final=True) for node in self.nodes]
+
+
+class GSet(Commutative):
+    """Clients `add` each element once, and `read` the whole set."""
+
+
+class Broadcast(Commutative):
+    """Clients `broadcast` each message once through any node, and `read` all messages that the node knows.
+
+    chaosctl sends each node its neighbours (`topology`) after each start.
+    """
+
+    Options = BroadcastOptions
+    options: BroadcastOptions
+    operations = ("read", "broadcast")
+    update_operation = "broadcast"
+    update_field = "message"
+    read_field = "messages"
+
+    def greeting(self, node: str) -> Body:
+        return {"type": "topology", "topology": neighbours(self.options.topology, self.nodes)}
+
+
+class GCounter(Commutative):
+    """Clients `add` 0 to 4 to one counter, and `read` it."""
+
+    update_field = "delta"
+    read_type = int
+    ambiguous = frozenset({"add"})  # A sum does not show which of the unanswered adds it includes.
+    min_delta: ClassVar[int] = 0
+    max_delta: ClassVar[int] = 4
+
+    def next_update(self, random: Random) -> int:
+        return random.randint(self.min_delta, self.max_delta)
+
+
+class PnCounter(GCounter):
+    """Clients `add` -5 to 4 to one counter, and `read` it."""
+
+    min_delta = -5
+
+
+# The topologies of `broadcast`.
+
+
+def neighbours(topology: Topology, nodes: tuple[str, ...]) -> dict[str, list[str]]:
+    """Return each node's neighbours. A grid is ceil(sqrt(N)) wide, and a tree is filled level by level."""
+    if topology == "total":
+        return {node: [other for other in nodes if other != node] for node in nodes}
+    adjacent: dict[str, list[str]] = {node: [] for node in nodes}
+    for one, other in _edges(topology, len(nodes)):
+        adjacent[nodes[one]].append(nodes[other])
+        adjacent[nodes[other]].append(nodes[one])
+    return adjacent
+
+
+def _edges(topology: Topology, count: int) -> list[tuple[int, int]]:
+    """Return the pairs of neighbours among `count` nodes, by their positions."""
+    if topology == "line":
+        return [(i, i + 1) for i in range(count - 1)]
+    if topology == "grid":
+        width = ceil(sqrt(count))
+        across = [(i, i + 1) for i in range(count - 1) if (i + 1) % width != 0]  # Not from the end of a row.
+        down = [(i, i + width) for i in range(count - width)]
+        return across + down
+    fanout = TREE_FANOUT[topology]
+    return [((child - 1) // fanout, child) for child in range(1, count)]

@@ -1,0 +1,140 @@
+"""The `set` and `counter` workloads, for stores that merge concurrent updates instead of overwriting them.
+
+Each key names one object: a set or a counter. When the load has ended, clients read every key through every node, so
+that the checks can see whether the replicas agree and have kept every update.
+
+    operation    value      result
+    add, remove  [2, 7]     the same: the element 7 was added to the set 2, or removed from it
+    increment    [2, -1]    the same: -1 was added to the counter 2
+    read         [2, null]  [2, the whole set or the counter's value]
+"""
+
+from itertools import count
+from random import Random
+from typing import Any, ClassVar
+
+from chaosctl.runner.workloads import workload
+from chaosctl.runner.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+)
+
+INCREMENTS = (-2, -1, 1, 2, 3)
+"""The amounts that clients add to a counter. They exclude 0, so a lost increment always changes the sum."""
+
+
+class MergeableOptions(Options, frozen=True):
+    """What clients do. All other operations are changes."""
+
+    keys: Count = 3
+    """Number of keys."""
+    reads: Share = 0.4
+    """Share of reads."""
+
+    def shares(self) -> dict[str, float]:
+        return {"read": self.reads, "increment": 1 - self.reads}
+
+
+class SetOptions(MergeableOptions, frozen=True):
+    """What clients do. All other operations add an element."""
+
+    removes: Share = 0.2
+    """Share of removals. Clients remove elements that they have read."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the highest share of each operation: with nothing to remove, clients add."""
+        return {"read": self.reads, "remove": self.removes, "add": 1 - self.reads}
+
+
+class Mergeable(Workload):
+    """Base class for one mergeable object per key. At the end, clients read every key through every node."""
+
+    Options: ClassVar[type[workload.Options]] = MergeableOptions
+    options: MergeableOptions
+    operations: ClassVar[tuple[str, ...]]
+    idempotent = frozenset({"read"})
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a read of `value = KEY`, or an update of `[KEY, ELEMENT or AMOUNT]`."""
+        if f == "read" and isinstance(value, int | str):
+            return Invocation(f, [value, None])
+        if f != "read" and isinstance(value, list) and len(value) == 2:
+            return Invocation(f, value)
+        expected_value = "a key" if f == "read" else "[key, element or amount]"
+        raise ValueError(f"a {f} takes {expected_value}")
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value[0] if f == "read" else value
+
+    def request(self, invocation: Invocation) -> Body:
+        key, value = invocation.value
+        if invocation.f == "read":
+            return {"type": "read", "key": key}
+        field = "amount" if invocation.f == "increment" else "element"
+        return {"type": invocation.f, "key": key, field: value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        key, value = invocation.value
+        if invocation.f != "read":
+            return Outcome("ok", [key, value])
+        return Outcome("ok", [key, reply["value"]])
+
+    def final(self) -> list[Invocation]:
+        keys = range(self.options.keys)
+        return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
+
+
+class Set(Mergeable):
+    """Clients `add` each element once, `remove` elements that they have read, and `read` whole sets.
+
+    Values are `[key, element]`. A read returns `[key, [element, ...]]`.
+    """
+
+    Options = SetOptions
+    options: SetOptions
+    operations = ("read", "add", "remove")
+    refusals: ClassVar[Refusals] = {"remove": CONDITION_FAILED}
+
+    def __post_init__(self) -> None:
+        self._next_element = count(1)
+        self._removable: dict[int | str, list[Any]] = {}  # By key: the latest read, without what was removed since.
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        """Return a read, a removal of an element that was read, or an add of a new element."""
+        key = random.randrange(self.options.keys)
+        roll = random.random()
+        if roll < self.options.reads:
+            return Invocation("read", [key, None])
+        removable = self._removable.get(key)
+        if roll < self.options.reads + self.options.removes and removable:
+            element = removable.pop(random.randrange(len(removable)))
+            return Invocation("remove", [key, element])
+        return Invocation("add", [key, next(self._next_element)])
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Also remember the elements of a read, which clients may remove from now on."""
+        if invocation.f == "read" and isinstance(reply["value"], list):
+            key, _value = invocation.value
+            # A copy, because `next` pops from it, and the history keeps the answer.
+            self._removable[key] = list(reply["value"])
+        return super().outcome(invocation, reply)
+
+
+class Counter(Mergeable):
+    """Clients `increment` counters up and down, and `read` them."""
+
+    operations = ("read", "increment")
+    ambiguous = frozenset({"increment"})  # A sum does not show which of the unanswered increments it includes.
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        key = random.randrange(self.options.keys)
+        if random.random() < self.options.reads:
+            return Invocation("read", [key, None])
+        return Invocation("increment", [key, random.choice(INCREMENTS)])

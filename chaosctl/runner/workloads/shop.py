@@ -1,0 +1,128 @@
+"""The `shop` workload: customers browse, place and track orders in a shop whose parts agree only eventually.
+
+*Storefronts* take orders, *stocks* hand out the items, and *tills* charge for them. When the load has ended, each of
+these roles returns its own list in a *final read*, and the checks compare the three lists.
+
+    operation  value                     result
+    browse     an item                   the units of that item that each stock has left
+    order      {"number": 7, "item": 2}  the same, with the order's "status"
+    track      the number of an order    its "number" and "status"
+    books      null                      a storefront's orders, each as [number, item, status]
+    sales      null                      a stock's sales, each as [number, item]
+    charges    null                      the numbers of the orders that a till has charged
+"""
+
+from random import Random
+from typing import Any, ClassVar
+
+from chaosctl.runner.workloads.workload import (
+    BUSINESS_REFUSAL,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+    require_int,
+)
+
+FINAL_READ_ROLES = {"books": "storefront", "sales": "stock", "charges": "till"}
+"""The final reads, each with the role that answers it."""
+
+
+class ShopOptions(Options, frozen=True):
+    """What customers do. All other operations browse."""
+
+    inherited_from_pattern: ClassVar[tuple[str, ...]] = ("items",)
+
+    items: Count = 5
+    """Number of items. Default: as many as the pattern has."""
+    orders: Share = 0.4
+    """Share of orders."""
+    tracks: Share = 0.2
+    """Share of requests for the state of an order."""
+    units: int | None = None
+    """Initial units of each item of your own nodes."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the shares that can be 0. Orders are not listed: while none exists to track, clients order instead."""
+        return {"track": self.tracks, "browse": 1 - self.orders - self.tracks} | dict.fromkeys(FINAL_READ_ROLES, 0.0)
+
+
+class Shop(Workload):
+    """Customers `browse` items, `order` one, and `track` the order.
+
+    At the end, every storefront, stock and till returns its final list.
+    """
+
+    Options = ShopOptions
+    options: ShopOptions
+    operations = ("browse", "order", "track", *FINAL_READ_ROLES)
+    refusals: ClassVar[Refusals] = {"order": BUSINESS_REFUSAL}
+    exhaustible = frozenset({"order"})  # Once the items are sold out, a healthy shop refuses every order.
+    idempotent = frozenset({"browse", "track", *FINAL_READ_ROLES})
+
+    def __post_init__(self) -> None:
+        self._final_read_nodes = {f: self.placement.get(role, self.nodes) for f, role in FINAL_READ_ROLES.items()}
+        self._order_count = 0
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        roll = random.random()
+        if roll < self.options.tracks and self._order_count:
+            return Invocation("track", random.randint(1, self._order_count))
+        item = random.randrange(self.options.items)
+        if roll < self.options.tracks + self.options.orders:
+            return self._new_order(item)
+        return Invocation("browse", item)
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Accept an item for `browse` and `order`, an order number for `track`, and no value for final reads."""
+        if f in FINAL_READ_ROLES:
+            if value is not None:
+                raise ValueError(f"{f} take no value")
+            return Invocation(f)
+        if not isinstance(value, int) or value < 0:
+            meaning = "an order" if f == "track" else "an item, from 0"
+            raise ValueError(f"{f} takes a whole number: {meaning}")
+        return self._new_order(value) if f == "order" else Invocation(f, value)
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return value["item"] if f == "order" else value
+
+    def request(self, invocation: Invocation) -> Body:
+        if invocation.f == "order":
+            return {"type": "place", **invocation.value}
+        if invocation.f in FINAL_READ_ROLES:
+            return {"type": invocation.f}
+        field = "number" if invocation.f == "track" else "item"
+        return {"type": invocation.f, field: invocation.value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        match invocation.f:
+            case "browse":
+                units_left = {str(stock): require_int(count) for stock, count in reply["left"].items()}
+                return Outcome("ok", {"item": invocation.value, "left": units_left})
+            case "order":
+                return Outcome("ok", invocation.value | {"status": str(reply["status"])})
+            case "track":
+                return Outcome("ok", {"number": invocation.value, "status": str(reply["status"])})
+            case "charges":
+                return Outcome("ok", [require_int(number) for number in reply["charged"]])
+            case "books":
+                return Outcome("ok", [_order_row(row) for row in reply["orders"]])
+            case _:  # "sales"
+                return Outcome("ok", [_order_row(row) for row in reply["sold"]])
+
+    def final(self) -> list[Invocation]:
+        return [Invocation(f, node=node, final=True) for f, nodes in self._final_read_nodes.items() for node in nodes]
+
+    def _new_order(self, item: int) -> Invocation:
+        self._order_count += 1
+        return Invocation("order", {"number": self._order_count, "item": item})
+
+
+def _order_row(row: list[object]) -> list[int | str]:
+    """Validate a row of `books` or `sales`: the order's number and item, then any texts such as its status."""
+    return [require_int(row[0]), require_int(row[1]), *map(str, row[2:])]

@@ -1,0 +1,149 @@
+"""The `txn-list-append` and `txn-rw-register` workloads: random transactions, with Maelstrom's messages.
+
+A transaction is a list of *micro-operations*, each a read or a write of one key. The reply repeats it with the reads
+filled in: `[["append", 3, 2], ["r", 3, null]]` may become `[["append", 3, 2], ["r", 3, [1, 2]]]`.
+
+The writes of a key have the values 1, 2, 3 and so on. No value is written to a key twice, so a read identifies the
+write that it saw. From that the checks derive which transaction depends on which. After `writes_per_key` writes, a new
+key takes the place of the old one, which keeps lists short.
+
+K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), section 7.
+"""
+
+from collections import Counter
+from random import Random
+from typing import Any, ClassVar, Literal
+
+from chaosctl.runner.workloads.workload import (
+    CONDITION_FAILED,
+    Body,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Refusals,
+    Share,
+    Workload,
+)
+
+MicroOperation = list[Any]
+"""`[f, key, value]`, where `f` is "r", "w" or "append". A read has the value None until it is answered."""
+
+
+class TxnOptions(Options, frozen=True):
+    """Keys and size of the transactions."""
+
+    keys: Count = 5
+    """Number of keys in use at a time."""
+    writes_per_key: Count = 16
+    """Writes after which a new key replaces this one."""
+    longest: Count = 4
+    """Maximum number of reads and writes in a transaction."""
+    reads: Share = 0.5
+    """Share of reads in a transaction."""
+    retry: Literal["no", "elsewhere"] = "no"
+
+
+class _Transactions(Workload):
+    """Base class of both workloads. `write_name` is the name of the micro-operation that writes."""
+
+    Options = TxnOptions
+    options: TxnOptions
+    operations = ("txn",)
+    refusals: ClassVar[Refusals] = {"txn": CONDITION_FAILED}
+    write_name: ClassVar[str]
+
+    def __post_init__(self) -> None:
+        self._keys = list(range(self.options.keys))
+        self._next_unused_key = self.options.keys
+        self._write_counts: Counter[int] = Counter()
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        length = random.randint(1, self.options.longest)
+        return Invocation("txn", [self._random_micro_operation(random) for _ in range(length)])
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a transaction of `[["r", KEY], ["append" or "w", KEY, VALUE], ...]`."""
+        parts = [self._parse_micro_operation(part) for part in value] if isinstance(value, list) else []
+        if not parts or None in parts:
+            raise ValueError(f'a {f} takes [["r", key], ["{self.write_name}", key, value], ...]')
+        return Invocation(f, parts)
+
+    def script_value(self, f: str, value: Any) -> Any:
+        return [part[:2] if part[0] == "r" else part for part in value]
+
+    def request(self, invocation: Invocation) -> Body:
+        return {"type": "txn", "txn": invocation.value}
+
+    def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Return the transaction with its reads filled in. Raises ValueError if it does not match the request."""
+        answer = reply["txn"]
+        if len(answer) != len(invocation.value):
+            raise ValueError(
+                f"the answer has {len(answer)} micro-operations, but the request had {len(invocation.value)}"
+            )
+        for sent, answered in zip(invocation.value, answer, strict=True):
+            self._check_micro_operation(sent, answered)
+        return Outcome("ok", answer)
+
+    def final(self) -> list[Invocation]:
+        """Return a transaction that reads the keys in use, through every node."""
+        reads = [["r", key, None] for key in self._keys]
+        return [Invocation("txn", reads, node=node, final=True) for node in self.nodes]
+
+    def kind_of(self, invocation: Invocation) -> str:
+        """Return the kind of a transaction. After a fault, the runner waits until each kind works again.
+
+        Read-only transactions are a kind of their own, because their success does not show that writes work.
+        """
+        return "read-only txn" if all(part[0] == "r" for part in invocation.value) else "txn"
+
+    def _check_micro_operation(self, sent: MicroOperation, answered: MicroOperation) -> None:
+        """Raise ValueError unless the answer repeats a write, or fills in a read."""
+        f, key, value = sent
+        reply_f, reply_key, reply_value = answered
+        is_read = f == "r"
+        changes_write = not is_read and reply_value != value
+        if reply_f != f or reply_key != key or changes_write:
+            raise ValueError(f"{sent} was answered by {list(answered)}")
+        if is_read and self.write_name == "append" and not isinstance(reply_value, list | None):
+            raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
+
+    def _random_micro_operation(self, random: Random) -> MicroOperation:
+        """Return a read or a write of a key in use. After a key's last write, a new key takes its slot."""
+        slot = random.randrange(len(self._keys))
+        key = self._keys[slot]
+        if random.random() < self.options.reads:
+            return ["r", key, None]
+        self._write_counts[key] += 1
+        if self._write_counts[key] == self.options.writes_per_key:
+            self._keys[slot] = self._next_unused_key
+            self._next_unused_key += 1
+        return [self.write_name, key, self._write_counts[key]]
+
+    def _parse_micro_operation(self, part: Any) -> MicroOperation | None:
+        """Return a micro-operation of a script in its full form, or None if it is invalid."""
+        match part:
+            case ["r", key]:
+                return ["r", key, None]
+            case [f, key, value] if f == self.write_name:
+                return [f, key, value]
+        return None
+
+
+class TxnListAppend(_Transactions):
+    """Transactions read lists and append to them: `["r", key, null]` and `["append", key, element]`.
+
+    An unused list reads as null or empty. At the end, clients read the current keys through every node.
+    """
+
+    write_name = "append"
+
+
+class TxnRwRegister(_Transactions):
+    """Transactions read and write registers: `["r", key, null]` and `["w", key, value]`.
+
+    An unused register reads as null. If you can choose, use `txn-list-append`: checks find more with lists.
+    """
+
+    write_name = "w"

@@ -1,0 +1,177 @@
+"""The *adapter*: the process beside each node of a real service. It starts the service, and sends it operations.
+
+    runner <-- JSON lines on stdin and stdout --> adapter <-- HTTP, SQL, ... --> the service's programs
+
+The runner is the main process of chaosctl, which plays the clients and injects the faults. To the runner, the adapter
+is an ordinary node that speaks Maelstrom's protocol. It answers `init` when the service is ready, and ends when the
+service ends. A crash kills it together with the service, and a restart begins a new adapter. A pause stops only the
+service.
+
+A graceful stop has three steps, so that every request that fails meanwhile is the service's doing and not the
+adapter's:
+
+    1. The runner sends `terminate`, and goes on sending requests. The adapter sends SIGTERM to the service.
+    2. The adapter reports when the service has ended.
+    3. The runner sends `exit` as its last line. The adapter answers the remaining requests, and exits.
+"""
+
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import NoReturn
+
+import msgspec
+
+from chaosctl.node.event import TERMINATED
+from chaosctl.node.host import read_settings
+from chaosctl.node.messages import RUNNER, ErrorCode
+from chaosctl.services.adapter.cpu_pinning import PinningUnderLoad
+from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
+from chaosctl.services.adapter.output import JsonObject, Output
+from chaosctl.services.adapter.query import QueryRequest
+from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
+from chaosctl.services.adapter.stopwatch import STOPWATCH
+from chaosctl.services.adapter.tcp_sockets import has_listener
+from chaosctl.services.adapter.workers import WorkerPool
+from chaosctl.services.linux.namespaces import enter_namespaces
+from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.power_cut import can_lose_power, restore_power, sync_disk
+from chaosctl.services.linux.programs import python_command
+from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.support.errors import SERVICE_EXIT_PREFIX
+from chaosctl.support.masking import mask
+
+POLL_S = 0.02
+
+
+def adapter_command() -> tuple[str, ...]:
+    """Return the argv that starts the adapter of any node. It finds its instructions beside its data folder."""
+    return tuple(python_command(__name__))
+
+
+def main() -> None:
+    """Start the service, and serve the runner until either of them exits."""
+    instructions = msgspec.json.decode(Path("..", INSTRUCTIONS_FILE).read_bytes(), type=Instructions)
+    enter_namespaces(instructions.namespaces)  # Before anything starts a thread.
+
+    data_folder = Path.cwd()
+    incarnation = read_settings(os.environ).incarnation  # How often this node has restarted.
+    is_first_start = incarnation == 0
+    if can_lose_power(data_folder) and not is_first_start:
+        _restore_power(data_folder, instructions.start_timeout)
+
+    programs = ServicePrograms()
+    driver = SystemDriver(instructions, abort_run)
+    if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
+        _wait_for_free_ports(instructions)
+        programs.start(commands, driver.system)
+        _wait_until_ready(driver, instructions.start_timeout, needs_setup=is_first_start)
+        if can_lose_power(data_folder) and is_first_start:
+            sync_disk(data_folder)  # A power cut must not undo the initial setup.
+
+    init = msgspec.json.decode(sys.stdin.buffer.readline())
+    output = Output(init["body"]["node_id"], incarnation)
+    output.answer(init, {"type": "init_ok"})
+    if instructions.has_leader:
+        threading.Thread(target=driver.watch_leader, args=(output.report,), daemon=True).start()
+    _serve(driver, programs, output, instructions.timeout)
+
+
+# Starting the service.
+
+
+def _restore_power(data_folder: Path, timeout_s: float) -> None:
+    try:
+        restore_power(data_folder, timeout_s)
+    except OSError as error:
+        abort_run(f"cannot mount the disk after the power cut: {error}")
+
+
+def _wait_for_free_ports(instructions: Instructions) -> None:
+    """Wait until the killed programs of the previous start have released their ports."""
+    # The kernel may need a moment to free the memory of a large process, and closes its ports after that.
+    ports = [split_address(address).port for address in instructions.node.listening.values()]
+    deadline = time.monotonic() + instructions.start_timeout
+    while has_listener(ports) and time.monotonic() < deadline:
+        time.sleep(POLL_S)
+
+
+def _wait_until_ready(driver: SystemDriver, timeout_s: float, *, needs_setup: bool) -> None:
+    """Repeat the setup until it succeeds, and then poll until the service is ready. Exit after the timeout."""
+    deadline = time.monotonic() + timeout_s
+
+    def repeat_until_no_error(attempt: Callable[[], str | None]) -> None:
+        while error := attempt():
+            if time.monotonic() > deadline:
+                exit_adapter(f"the service was not ready after {timeout_s:g} s: {error}")
+            time.sleep(POLL_S)
+
+    if needs_setup:
+        repeat_until_no_error(driver.try_setup)
+    repeat_until_no_error(driver.why_not_ready)
+
+
+# Serving the runner.
+
+
+def _serve(driver: SystemDriver, programs: ServicePrograms, output: Output, timeout_s: float) -> NoReturn:
+    """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
+    workers = WorkerPool(driver.system.max_clients)
+    pinning = PinningUnderLoad()
+    for message in map(msgspec.json.decode, sys.stdin.buffer):
+        if message["src"] != RUNNER:
+            pinning.count_operation()
+            deadline = time.monotonic() + timeout_s
+            queued_ns = time.monotonic_ns() if workers.are_all_busy else None
+            workers.submit(partial(_perform, driver, message, output, deadline, queued_ns))
+            continue
+
+        match message["body"]["type"]:
+            case "query":
+                query = msgspec.convert(message["body"], QueryRequest)
+                workers.submit(partial(driver.answer_query, query))
+            case "terminate":
+                programs.terminate(when_ended=partial(output.report, TERMINATED))
+            case "exit":
+                workers.finish()
+                output.close()
+                exit_adapter("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT_PREFIX)
+    exit_adapter("the runner has gone")
+
+
+def _perform(driver: SystemDriver, message: JsonObject, output: Output, deadline: float, queued_ns: int | None) -> None:
+    """Do one operation and answer it. `queued_ns` is when it arrived, if all threads were busy then."""
+    STOPWATCH.reset(queued_ns)
+    reply = _reply_to(message["body"], driver, deadline)
+    try:
+        output.answer(message, reply, STOPWATCH.elapsed_ns())
+    except TypeError as error:
+        abort_run(f"{message['body']['type']} of the system description returned a value that is not JSON: {error}")
+
+
+def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> JsonObject:
+    """Do one operation and return its reply. The code of an error says whether the operation may have happened.
+
+    `deadline` is when the client stops waiting. An operation that gets a thread only after that is not sent at all.
+    """
+    name = operation["type"]
+    try:
+        if time.monotonic() > deadline:
+            raise Refused("no connection was free within the timeout")
+        value = mask(driver.perform(operation))
+    except Refused as refused:
+        return {"type": "error", "code": int(refused.code), "text": mask(str(refused))}
+    except Indeterminate as error:
+        # We do not know whether the operation happened, and CRASH is Maelstrom's code for that. A read changes nothing
+        # either way, so it can count as failed.
+        code = ErrorCode.TEMPORARILY_UNAVAILABLE if driver.system.is_read_only(name) else ErrorCode.CRASH
+        return {"type": "error", "code": int(code), "text": mask(str(error))}
+
+    reply = {"type": f"{name}_ok"}
+    if field := driver.system.value_field(name):
+        reply[field] = value
+    return reply

@@ -1,0 +1,286 @@
+"""Calls the methods of a `System` for one node: it keeps the clients, and decides what each exception means.
+
+A `System` is the class that knows how to start and use a service such as etcd. It is built in, or the user writes it in
+a Python file, the *description*. Each node has an *adapter* process, which reads its `Instructions` and makes all calls
+through a `SystemDriver`.
+
+A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails. A
+*probe* is a call outside the workload: the setup, a query, or the question whether the node is ready or leads.
+
+    the method raises         which means
+    Refused                   the operation certainly failed
+    a programming error       the description is wrong, so the run ends without a verdict
+    any other exception       the operation is indeterminate: it may have happened. Its client is dropped
+"""
+
+import inspect
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NoReturn
+
+import msgspec
+
+from chaosctl.experiment.placeholders import as_literal
+from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.query import QueryRequest, QueryResult
+from chaosctl.services.linux.programs import find_program
+from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused, ServerNode, System, load_system
+from chaosctl.support.masking import expand, mask
+from chaosctl.support.registry import load
+from chaosctl.support.user_code import is_user_file
+
+INSTRUCTIONS_FILE = "service.json"
+"""The instructions for a node's adapter, beside the node's data folder."""
+
+HTTP_SERVICE_CLASS = "chaosctl.services.adapter.http.service:HttpService"
+"""The system without a `kind`. It is loaded by name, so that other systems need not import an HTTP library."""
+
+PROGRAMMING_ERRORS = (NameError, ImportError, NotImplementedError, SyntaxError)
+"""Exceptions that no fault causes."""
+
+PROGRAMMING_ERRORS_IN_USER_FILE = (AttributeError, TypeError, LookupError, ArithmeticError)
+"""Exceptions that count as programming errors only if a line of the description raises them.
+
+The client library of a database may raise them too when a fault breaks its connection.
+"""
+
+CONDITIONAL_OPERATIONS = ("cas", "acquire", "transfer")
+"""A healthy server refuses these when their condition does not hold."""
+
+LEADER_POLL_S = 0.1
+
+Client = Any
+"""Whatever `System.connect` returns."""
+
+Method = Callable[..., Any]
+"""A bound method of the `System`."""
+
+
+class Instructions(msgspec.Struct):
+    """How to start and use one node. Times are in seconds."""
+
+    kind: str | None
+    """The name of a built-in system, or the path of the user's description."""
+    options: dict[str, Any]
+    """The fields of the system's `Options`. Secrets are still `${NAME}`."""
+    node: ServerNode
+    namespaces: list[str]
+    """Paths of the namespaces to enter, if the node has a network of its own."""
+    start_timeout: float
+    timeout: float
+    """How long a client waits for an answer."""
+    has_leader: bool = False
+    """Whether the adapter polls `System.term_led`."""
+    system_class: str = HTTP_SERVICE_CLASS
+    """The `System` to load if there is no `kind`."""
+
+    def write(self, data_folder: Path) -> None:
+        """Write the file that the adapter of the node with this data folder reads when it starts."""
+        (data_folder.parent / INSTRUCTIONS_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)))
+
+
+class SystemDriver:
+    """Calls a System from any thread. On a programming error in the user's file, it calls `abort` with a message."""
+
+    def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
+        kind = instructions.kind
+        system_class: type[System] = load_system(kind) if kind else load(instructions.system_class)
+        # `expand` puts the secrets into the options. Without a `kind`, the options are templates of HTTP requests, so
+        # braces in a secret must be escaped. Otherwise they would be read as placeholders.
+        escape_secret = str if kind else as_literal
+        options = msgspec.convert(expand(instructions.options, escape_secret), system_class.Options)
+        node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
+
+        self._idle_clients: list[Client] = []
+        # Probes have clients of their own. Otherwise a probe could find and drop a broken connection that the next
+        # operation would have met.
+        self._idle_probe_clients: list[Client] = []
+        self._lock = threading.Lock()
+        self._abort = abort
+        self._user_file = inspect.getfile(system_class) if is_user_file(kind) else None
+        with self._classifying_errors(system_class.__init__, always_abort=True):
+            self.system = system_class(node, options, instructions.timeout)
+
+    # Starting the node
+
+    def commands(self) -> list[list[str]]:
+        """Return the commands that start the node."""
+        commands = []
+        with self._classifying_errors(self.system.start, always_abort=True):
+            for program, *arguments in self.system.start():
+                path = find_program(program) or program
+                commands.append([path, *map(str, arguments)])
+        return commands
+
+    def try_setup(self) -> str | None:
+        """Call the system's `setup`, if it has one. Return the error, or None on success."""
+        if type(self.system).setup is System.setup:
+            return None
+        try:
+            self._call_with_client(self._idle_probe_clients, self.system.setup)
+        except (Refused, Indeterminate) as error:
+            if isinstance(error, Refused) and error.code == ErrorCode.NOT_SUPPORTED:
+                self._abort(str(error))  # The file is wrong, so another try cannot help.
+            return f"setup failed: {error}"
+        return None
+
+    def why_not_ready(self) -> str | None:
+        """Return why the node is not ready, or None if it is."""
+        try:
+            is_ready = self._call_with_client(self._idle_probe_clients, self.system.is_ready)
+        except (Refused, Indeterminate) as error:
+            return str(error) or type(error).__name__
+        return None if is_ready else "is_ready did not return True"
+
+    # Using the node
+
+    def perform(self, operation: dict[str, Any]) -> Any:
+        """Call the method for a client's operation, and return its value. Raises Refused or Indeterminate."""
+        method, arguments = self.system.method_for(operation)
+        try:
+            return self._call_with_client(self._idle_clients, method, *arguments)
+        except Refused as refused:
+            # The description refused without an error code, which counts as an outage. For these operations it may have
+            # meant a healthy "no", as for a lock that is held. Only its author knows, so we add advice and leave the
+            # code as it is.
+            if self._user_file and refused.has_default_code and operation["type"] in CONDITIONAL_OPERATIONS:
+                raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
+            raise
+
+    def answer_query(self, query: QueryRequest) -> None:
+        """Run a query, and write its result to the file that the runner waits for."""
+        try:
+            values = self._call_with_client(
+                self._idle_probe_clients, self.system.query, expand(query.source), query.answer
+            )
+            rows = [value.decode(errors="replace") if isinstance(value, bytes) else value for value in values]
+            result = QueryResult([mask(str(row)) for row in rows if row is not None])
+        except (Refused, Indeterminate) as error:
+            result = QueryResult(error=mask(str(error)))
+
+        # The runner must never see half a file.
+        partial_file = Path(f"{query.file}.part")
+        partial_file.write_bytes(msgspec.json.encode(result))
+        partial_file.rename(query.file)
+
+    def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
+        """Report when this node begins or ceases to lead, and when it stops or resumes answering as the leader.
+
+        A *term* is the number of a period of leadership, as in Raft. The node is asked every `LEADER_POLL_S`:
+
+            the node answers    None    3                no answer    3            None
+            we report                   became leader    silent       confirmed    stepped down
+        """
+        became_leader, stepped_down = LEADER_EVENTS
+        last_term = None  # None while it does not lead.
+        was_silent = False
+        while True:
+            try:
+                term = self._term_led()
+                is_silent = False
+            except (Refused, Indeterminate):
+                term = last_term  # A leader that does not answer may still lead.
+                is_silent = True
+
+            if term != last_term:
+                if last_term is not None:
+                    report(stepped_down, last_term)
+                if term is not None:
+                    report(became_leader, term)
+            elif term is not None and is_silent != was_silent:
+                report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, term)
+
+            last_term = term
+            was_silent = is_silent
+            time.sleep(LEADER_POLL_S)
+
+    def _term_led(self) -> int | None:
+        """Return the term in which this node leads, or None if it does not lead. Raises Refused or Indeterminate."""
+        term = self._call_with_client(self._idle_probe_clients, self.system.term_led)
+        if isinstance(term, bool) or not isinstance(term, int | None):
+            self._abort(f"term_led of the system description must return an integer or None, not {term!r}")
+        return term
+
+    # Clients and errors
+
+    def _call_with_client(self, idle_clients: list[Client], method: Method, *arguments: object) -> Any:
+        """Call a method with the idle client that was used last, or a new one. A client that fails is dropped."""
+        with self._lock:
+            client = idle_clients.pop() if idle_clients else None
+        if client is None:
+            client = self._connect()
+        try:
+            with self._classifying_errors(method):
+                answer = method(client, *arguments)
+        except Refused as refused:
+            if not refused.is_broken:
+                idle_clients.append(client)
+            raise
+        idle_clients.append(client)
+        return answer
+
+    def _connect(self) -> Client:
+        """Return a new client. Raises Refused, because without a connection no operation can have been sent."""
+        try:
+            with self._classifying_errors(self.system.connect):
+                return self.system.connect()
+        except Indeterminate as error:
+            raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
+
+    @contextmanager
+    def _classifying_errors(self, method: Method, *, always_abort: bool = False) -> Iterator[None]:
+        """Abort on a programming error, and turn any other exception except Refused into Indeterminate.
+
+        `always_abort` is for the calls that prepare a node's start. They have no operation that could fail, and are not
+        tried again.
+        """
+        try:
+            yield
+        except (Refused, Indeterminate) as error:
+            if always_abort:
+                self._abort(str(error))
+            raise
+        except Exception as error:
+            text = self._describe(error, method)
+            if always_abort or self._is_programming_error(error, method):
+                self._abort(text)
+            raise Indeterminate(text) from error
+
+    def _is_programming_error(self, error: Exception, method: Method) -> bool:
+        """Return whether an exception shows a programming error in the user's file, and not a fault."""
+        if self._user_file is None:
+            return False
+        if method in (self.system.setup, self.system.is_ready) and isinstance(error, LookupError):
+            return False  # A starting server may leave fields out.
+        if isinstance(error, PROGRAMMING_ERRORS):
+            return True
+        raising_file = traceback.extract_tb(error.__traceback__)[-1].filename
+        # If a method of the description has the wrong parameters, Python raises the TypeError at our call, so this file
+        # counts too.
+        is_in_user_code = raising_file in (self._user_file, __file__)
+        return is_in_user_code and isinstance(error, PROGRAMMING_ERRORS_IN_USER_FILE)
+
+    def _describe(self, error: Exception, method: Method) -> str:
+        """Return an exception as one line, with its place in the user's file."""
+        text = " ".join(f"{type(error).__name__}: {error}".split())
+        if self._user_file is None:
+            return text
+        location = _location(error, method, self._user_file)
+        name = getattr(method, "__name__", "it")
+        return f"{location}: {name} raised {text}"
+
+
+def _location(error: Exception, method: Method, file: str) -> str:
+    """Return "name.py:line" for the innermost frame in `file`, or else for the definition of the method."""
+    name = Path(file).name
+    lines = [line for frame, line in traceback.walk_tb(error.__traceback__) if frame.f_code.co_filename == file]
+    if lines:
+        return f"{name}:{lines[-1]}"
+    code = getattr(method, "__code__", None)
+    return f"{name}:{code.co_firstlineno}" if code and code.co_filename == file else name

@@ -1,0 +1,1 @@
+"""The operations of an HTTP service, and the client that sends them."""

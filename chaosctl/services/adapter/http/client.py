@@ -1,0 +1,183 @@
+"""An HTTP/1.1 client that never repeats a request, and knows whether a failed request was sent.
+
+It uses sockets directly. A general client library needs more time for a request than a fast server does, which would
+limit the load and count as the server's latency.
+
+Idle connections are kept by *origin*: the scheme, host and port of a URL, such as `http://127.0.0.1:8080`.
+
+A single-threaded server serves one connection until that closes. If we kept that connection idle, a request on a second
+one would time out, through no fault of the server. So when a new connection gets no prompt answer, the client closes
+its idle connections, and keeps none to that origin until the answer has come.
+"""
+
+import socket
+import ssl
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from email.message import Message
+from functools import cached_property
+from http.client import HTTP_PORT, HTTPS_PORT
+from http.cookiejar import CookieJar
+from io import BytesIO
+from urllib.parse import urlsplit
+from urllib.request import Request
+from urllib.response import addinfourl
+
+from chaosctl.services.adapter.http.connection import Connection
+from chaosctl.services.adapter.http.messages import Response, encode_request
+from chaosctl.services.adapter.stopwatch import STOPWATCH
+from chaosctl.services.servers.system import Indeterminate, Refused
+
+MAX_FIRST_ANSWER_MS = 50
+"""If a new connection gets no answer in this time, we suspect that the server waits for one of our idle ones."""
+
+TRANSPORT_ERRORS = (OSError, ValueError)
+
+
+class HttpClient:
+    """Sends requests from any thread, on the connection that was used last. It keeps cookies.
+
+    `hostname` is the name that certificates must have, if that is not the host of the URL.
+    """
+
+    def __init__(self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None) -> None:
+        self._timeout_s = timeout_s
+        self._ca_file = ca_file
+        self._hostname = hostname
+        self._lock = threading.Lock()
+        self._idle: dict[str, list[Connection]] = defaultdict(list)
+        # By origin: how many new connections are still waiting for their first answer after MAX_FIRST_ANSWER_MS.
+        self._unserved_connections: Counter[str] = Counter()
+        self._cookies = CookieJar()
+        self.cookie_values: tuple[str, ...] = ()
+        """The current cookies, which callers mask in error messages."""
+
+    def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Response:
+        """Send one request, and return the response.
+
+        Raises Refused if nothing was sent, so that the request certainly had no effect. Raises Indeterminate if no
+        complete response came, so that it may have had one.
+        """
+        parts = urlsplit(url)
+        origin = f"{parts.scheme}://{parts.netloc}"
+        target = url[len(origin) :] or "/"
+        _credentials, _, host = parts.netloc.rpartition("@")
+        try:
+            request = encode_request(method, target, self._headers(url, host, headers), body)
+        except ValueError as error:
+            raise Refused(f"{method} {url}: {error}") from error
+
+        connection = self._take_idle(origin) or self._connect(origin)
+        try:
+            with STOPWATCH:
+                response = self._round_trip(origin, connection, request)
+        except TRANSPORT_ERRORS as error:
+            raise Indeterminate(f"{method} {url}: {error}") from error
+        finally:
+            self._release(origin, connection)
+        self._store_cookies(url, response.cookies)
+        return response
+
+    def with_timeout(self, timeout_s: float) -> "HttpClient":
+        """Return a client with another timeout, which shares the cookies of this one."""
+        self.close()  # A single-threaded server must be free for it.
+        other = HttpClient(timeout_s, self._ca_file, self._hostname)
+        other._cookies = self._cookies
+        other.cookie_values = self.cookie_values
+        return other
+
+    def close(self) -> None:
+        """Close all idle connections."""
+        with self._lock:
+            for idle in self._idle.values():
+                while idle:
+                    idle.pop().close()
+
+    # Headers and cookies
+
+    def _headers(self, url: str, host: str, request_headers: Mapping[str, str]) -> dict[str, str]:
+        headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
+        if self.cookie_values:
+            request = Request(url)
+            with self._lock:
+                self._cookies.add_cookie_header(request)
+            headers.update(request.unredirected_hdrs)
+        headers.update(request_headers)
+        return headers
+
+    def _store_cookies(self, url: str, cookies: list[str]) -> None:
+        """Put the values of Set-Cookie headers into the jar, which takes them only in the objects of urllib."""
+        if not cookies:
+            return
+        headers = Message()
+        for cookie in cookies:
+            headers.add_header("Set-Cookie", cookie)
+        with self._lock, addinfourl(BytesIO(), headers, url) as response:
+            self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
+            self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
+
+    # Connections
+
+    def _round_trip(self, origin: str, connection: Connection, request: bytes) -> Response:
+        """Send a request and return its response. Close the idle connections if they may be holding up the server."""
+        # Only reusable connections are kept, so one that is not reusable has just been opened.
+        is_new = not connection.is_reusable
+        connection.send(request)
+        if is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS):
+            with self._without_idle_connections(origin):
+                return connection.receive()
+        return connection.receive()
+
+    def _take_idle(self, origin: str) -> Connection | None:
+        """Return the most recently used connection that is still open, if any."""
+        while True:
+            with self._lock:
+                if not self._idle[origin]:
+                    return None
+                connection = self._idle[origin].pop()
+            if not connection.is_readable():  # Outside the lock, because other threads run during a system call.
+                return connection
+            connection.close()  # The server has closed it, or has sent what nobody asked for.
+
+    def _release(self, origin: str, connection: Connection) -> None:
+        """Keep a connection for the next request, unless it ends or another one waits for the server."""
+        with self._lock:
+            if connection.is_reusable and not self._unserved_connections[origin]:
+                self._idle[origin].append(connection)
+                return
+        connection.close()
+
+    def _connect(self, origin: str) -> Connection:
+        """Open a connection. Raises Refused."""
+        parts = urlsplit(origin)
+        try:
+            tls = self._tls if parts.scheme == "https" else None
+            host = parts.hostname or ""
+            default_port = HTTPS_PORT if tls else HTTP_PORT
+            with STOPWATCH:  # An overloaded server is slow to accept.
+                sock = socket.create_connection((host, parts.port or default_port), self._timeout_s)
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if tls:
+                    sock = tls.wrap_socket(sock, server_hostname=self._hostname or host)
+            return Connection(sock, self._timeout_s)
+        except TRANSPORT_ERRORS as error:
+            hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
+            raise Refused(f"no connection to {parts.netloc}: {error}{hint}") from error
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self._ca_file)
+
+    @contextmanager
+    def _without_idle_connections(self, origin: str) -> Iterator[None]:
+        """Close all idle connections, and make `_release` close those to this origin until the block ends."""
+        with self._lock:
+            self._unserved_connections[origin] += 1
+        self.close()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._unserved_connections[origin] -= 1

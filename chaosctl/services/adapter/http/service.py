@@ -1,0 +1,173 @@
+"""The system that `[system.service]` describes in TOML: a program whose operations are HTTP requests.
+
+    read = { get = "/kv/{key}", answer = "value" }
+
+With this, a client's read of the key 7 becomes `GET /kv/7`. An `HttpSession` sends it, and an `Exchange` decides what
+the response means: for `{"value": 5}`, the read returns 5. An operation that does not succeed raises Refused if it
+certainly had no effect, and Indeterminate if it may have had one.
+
+The *preflight* is a try of each operation before the run, without faults, to find mistakes in the experiment file.
+"""
+
+from collections.abc import Callable
+from http import HTTPStatus
+from random import Random
+from typing import Any, ClassVar
+from uuid import UUID
+
+import msgspec
+
+from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
+from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch, RequestTemplate
+from chaosctl.services.adapter.http.expectation import Expectation
+from chaosctl.services.adapter.http.json_paths import parse_body, value_at
+from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.adapter.http.options import HttpOptions
+from chaosctl.services.adapter.http.session import HttpSession
+from chaosctl.services.adapter.node_placeholders import fill_command, node_values
+from chaosctl.services.servers.system import Refused, ServerNode, System
+
+Operation = dict[str, Any]
+"""The body of a client's message: its `type`, and arguments such as `key` and `value`.
+
+In the preflight it also has `preflight`: the fields of an `Expectation`, or {} if it returns no value.
+"""
+
+LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+KEYS_PER_PREFIX = 10**6
+"""The size of the range of numeric keys that each `key_prefix` selects."""
+
+
+class HttpService(System):
+    """One node of the user's HTTP service."""
+
+    Options = HttpOptions
+    max_clients: ClassVar[int] = 1024
+    options: HttpOptions
+
+    def __init__(self, node: ServerNode, options: HttpOptions, timeout: float) -> None:
+        super().__init__(node, options, timeout)
+        self._node_values = node_values(node, options.member) | options.addresses
+        self.environment = {name: fill_text(text, self._node_values) for name, text in options.environment.items()}
+        self.working_folder = options.folder and fill_text(options.folder, self._node_values)
+        self._session = HttpSession(options, self._node_values, timeout)
+        self._completed_setup_requests = 0
+
+        templates = msgspec.to_builtins([options.operations, options.headers])
+        self._uses_id_placeholder = any(match["name"] == "id" for match in placeholders(templates))
+        # `uuid4` would be slower: it makes a system call, which lets another thread take over the interpreter.
+        self._id_random = Random()
+
+    # Starting the node
+
+    def start(self) -> list[list[str]]:
+        """Return the command of the service; none if it already runs."""
+        command = fill_command(self.options.start, self._node_values, self.node, self.options.member)
+        return [command] if command else []
+
+    def connect(self) -> HttpSession:
+        """Return the one session that all threads share, with its login and its cookies."""
+        return self._session
+
+    def setup(self, session: HttpSession) -> None:
+        """Send the `setup` requests that have not succeeded yet. Raises Refused or Indeterminate."""
+        if not self.options.setup:
+            return
+        response = session.get_ready_url(self._node_values)
+        # The setup may begin once the service answers. A demand to log in is such an answer, and we cannot log in
+        # first, because the setup may be what creates the account.
+        if not response.is_2xx and response.status not in LOGIN_REQUIRED_STATUSES:
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
+
+        for index in range(self._completed_setup_requests, len(self.options.setup)):
+            self._send_setup(session, self.options.setup[index], toml_key=f"{self.options.table}.setup[{index}]")
+            self._completed_setup_requests += 1
+
+    def is_ready(self, session: HttpSession) -> bool:
+        """Return True if `ready` answers 2xx. Raises Refused with any other answer."""
+        response = session.get_ready_url(self._node_values)
+        if self._should_log_in(response):
+            response = session.get_ready_url(session.logged_in_values())
+        # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
+        # may need it in order to start.
+        session.close()
+        if not response.is_2xx:
+            raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
+        return True
+
+    def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
+        response = session.send(request, self._node_values)
+        if self._should_log_in(response):
+            response = session.send(request, session.logged_in_values())
+        session.secret_exchange("setup", toml_key, request, response).raise_unless_accepted()
+
+    def _should_log_in(self, response: Response) -> bool:
+        return response.status in LOGIN_REQUIRED_STATUSES and self.options.login is not None
+
+    # Asking who leads
+
+    def term_led(self, session: HttpSession) -> int | None:
+        """Return this node's term, the number of its period of leadership, or None if the `leader` request fails."""
+        request = self.options.leader
+        assert request is not None, "the driver asks only a service that tells who leads"
+        values = session.logged_in_values()
+        response = session.send(request, values, max_redirects=0)  # A follower may redirect to the leader.
+        document = parse_body(response.body)
+        if not response.is_2xx or not request.is_success(document, values):
+            return None
+        if not request.answer:
+            return 0  # The service has no terms.
+        term = value_at(document, request.answer)
+        return term if isinstance(term, int) else None
+
+    # Operations
+
+    def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
+        """Return the method that sends an operation, and its arguments after the session."""
+        is_preflight = operation.get("preflight") is not None
+        return (self._perform_preflight if is_preflight else self._perform), [operation]
+
+    def _perform(self, session: HttpSession, operation: Operation) -> object:
+        """Send an operation and return its value. Raises Refused or Indeterminate."""
+        exchange = self._send_operation(session, operation)
+        self._raise_if_logged_out(exchange)
+        return exchange.result(expected=None)
+
+    def _perform_preflight(self, session: HttpSession, operation: Operation) -> object:
+        """Try an operation before the run. An error says what to correct in the experiment file."""
+        expected = msgspec.convert(operation["preflight"], Expectation) if operation["preflight"] else None
+        try:
+            return self._send_operation(session, operation).result(expected)
+        except RequestMismatch as mismatch:
+            advice = mismatch.explain(self.options.table, writer=expected.after if expected else None)
+            raise Refused(advice, mismatch.code) from mismatch
+
+    def _send_operation(self, session: HttpSession, operation: Operation) -> Exchange:
+        name = operation["type"]
+        if name not in self.options.operations:
+            raise RequestMismatch(name, f"[{self.options.table}.operations] has no {name}")
+        request = self.options.operations[name]
+        values = self._placeholder_values(session, operation)
+        response = session.send(request, values)
+
+        def summarize() -> str:
+            return f"{request.method} {request.render_path(values)}: {session.describe(response)}"
+
+        return Exchange(name, request, values, response.status, parse_body(response.body), summarize)
+
+    def _placeholder_values(self, session: HttpSession, operation: Operation) -> PlaceholderValues:
+        """Return the values of the node, the login and the operation, with a new `{id}` and a prefixed `{key}`."""
+        values = session.logged_in_values() | operation
+        if self._uses_id_placeholder and "id" not in values:
+            values["id"] = str(UUID(int=self._id_random.getrandbits(128), version=4))
+
+        prefix = self.options.key_prefix
+        key = operation.get("key")
+        if prefix and key is not None:
+            values["key"] = prefix * KEYS_PER_PREFIX + key if isinstance(key, int) else f"{key}-{prefix}"
+        return values
+
+    def _raise_if_logged_out(self, exchange: Exchange) -> None:
+        if self.options.login and exchange.status == HTTPStatus.UNAUTHORIZED and not exchange.has_missing_status:
+            raise Refused(exchange.summary)  # The token has expired. The next operation logs in again.

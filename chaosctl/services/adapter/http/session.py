@@ -1,0 +1,153 @@
+"""Sends the requests of an experiment file to one node of an HTTP service, and keeps the login that they share.
+
+A request is a template, and `values` fill its placeholders:
+
+    values = session.logged_in_values() | {"key": 7}         # Logs in if there is no token.
+    response = session.send(RequestTemplate("GET", "/kv/{key}"), values)
+
+If the service answers 401, the session forgets the token, and the next request logs in again. A request is never
+repeated, not even a GET: it may change something. It only follows the redirects 307 and 308.
+"""
+
+import threading
+from contextlib import closing
+from http import HTTPStatus
+from urllib.parse import urljoin, urlsplit
+
+from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
+from chaosctl.services.adapter.http.client import HttpClient
+from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestTemplate
+from chaosctl.services.adapter.http.json_paths import parse_body
+from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.adapter.http.options import HttpOptions
+from chaosctl.services.adapter.stopwatch import STOPWATCH
+from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.support.masking import mask_bytes
+
+MAX_REDIRECTS = 5
+
+MAX_SHOWN_CHARACTERS = 300
+"""How much of a response an error message quotes."""
+
+MIN_SECRET_CHARACTERS = 4
+"""A shorter cookie, such as "en" or "1", is no secret. Masking it wherever it occurs would make messages unreadable."""
+
+
+class HttpSession:
+    """Sends requests from any thread. `node_values` fill the placeholders that never change, such as `{name}`.
+
+    A method that sends raises Refused if the request did not leave, and Indeterminate if no complete response came.
+    """
+
+    def __init__(self, options: HttpOptions, node_values: dict[str, object], timeout_s: float) -> None:
+        self._options = options
+        self._node_values = node_values
+        self._timeout_s = timeout_s
+        self._client = HttpClient(timeout_s, options.ca_file, options.tls_name)
+
+        self.ready_url = fill_text(options.ready, node_values)
+        ready = urlsplit(self.ready_url)
+        self._origin = f"{ready.scheme}://{ready.netloc}"
+
+        self._login_lock = threading.Lock()
+        self._token: str | None = None
+        self._all_tokens: frozenset[str] = frozenset()  # Expired tokens must be masked too.
+
+    def send(self, request: RequestTemplate, values: PlaceholderValues, max_redirects: int = MAX_REDIRECTS) -> Response:
+        """Fill in a request, send it and follow redirects. Forget the token if the service rejects it."""
+        return self._send_with(self._client, request, values, max_redirects)
+
+    def send_slow(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
+        """Like `send`, with another timeout."""
+        with closing(self._client.with_timeout(timeout_s)) as slow_client:
+            return self._send_with(slow_client, request, values, MAX_REDIRECTS)
+
+    def get_ready_url(self, values: PlaceholderValues) -> Response:
+        return self._client.send("GET", self.ready_url, self._headers({}, values))
+
+    def close(self) -> None:
+        """Close the idle connections. The session stays usable."""
+        self._client.close()
+
+    # The login
+
+    def logged_in_values(self) -> dict[str, object]:
+        """Return the node's values with `{token}`, after a login if there is no valid one. Raises Refused."""
+        request = self._options.login
+        if request is None:
+            return self._node_values
+        # Only one thread logs in, and the others wait here. They wait for the service, so it counts as latency.
+        with STOPWATCH:
+            has_lock = self._login_lock.acquire(timeout=self._timeout_s)
+        if not has_lock:
+            raise Refused("login: no answer")
+        try:
+            token = self._token  # Read once: another thread clears it when the service rejects it.
+            if token is None:
+                token = self._token = self._log_in(request)
+                self._all_tokens |= {token}
+        except Indeterminate as error:
+            raise Refused(f"login: {error}") from error  # The operation itself was not sent.
+        finally:
+            self._login_lock.release()
+        return self._node_values | {"token": token}
+
+    def _log_in(self, request: RequestTemplate) -> str:
+        """Send the `login` request, and return the new token."""
+        response = self.send(request, self._node_values)
+        return self.secret_exchange("login", "login", request, response).token()
+
+    # Keeping secrets out of errors, which go into the results
+
+    def describe(self, response: Response) -> str:
+        """Return the status and the start of the body, with tokens and cookies masked."""
+        text = mask_bytes(response.body).decode(errors="replace")
+        for secret in (*self._all_tokens, *self._client.cookie_values):
+            if len(secret) >= MIN_SECRET_CHARACTERS:
+                text = text.replace(secret, "***")
+        if not text:
+            return f"status {response.status}"
+        return f"status {response.status} {text[:MAX_SHOWN_CHARACTERS]!r}"
+
+    def secret_exchange(self, name: str, toml_key: str, request: RequestTemplate, response: Response) -> Exchange:
+        """Return an exchange whose errors do not show the body of the response, which may hold a secret."""
+        summary = f"{toml_key}: {request.method} {request.path}: status {response.status}"
+        return Exchange(name, request, self._node_values, response.status, parse_body(response.body), lambda: summary)
+
+    # Building requests
+
+    def _send_with(
+        self, client: HttpClient, request: RequestTemplate, values: PlaceholderValues, max_redirects: int
+    ) -> Response:
+        url = self._origin + request.render_path(values)
+        body = request.render_body(values)
+        headers = {} if body is None else {"Content-Type": "application/json"}
+        headers |= self._headers(request.headers, values)
+
+        for _ in range(max_redirects + 1):
+            response = client.send(request.method, url, headers, body)
+            if response.status not in REDIRECT_STATUSES or response.location is None:
+                break
+            url = self._through_proxy(urljoin(url, response.location))
+
+        # Forget only the token that this request used. Another thread may have logged in again meanwhile.
+        if response.status == HTTPStatus.UNAUTHORIZED and values.get("token") == self._token:
+            self._token = None
+        return response
+
+    def _through_proxy(self, url: str) -> str:
+        """Return a URL to which faults apply. A direct connection to another node would bypass partitions."""
+        parts = urlsplit(url)
+        address = self._options.proxies.get(parts.netloc, parts.netloc)
+        return parts._replace(netloc=address).geturl()
+
+    def _headers(self, request_headers: dict[str, str], values: PlaceholderValues) -> dict[str, str]:
+        """Return the headers of a request, without those that need a value which this request does not have.
+
+        For example, the login itself is sent without `Authorization = "Bearer {token}"`.
+        """
+        headers = {}
+        for name, template in (self._options.headers | request_headers).items():
+            if all(match["name"] in values for match in placeholders(template)):
+                headers[name] = fill_text(template, values)
+        return headers

@@ -1,0 +1,168 @@
+"""The `System` for one replica of the user's program: an HTTP service, or a worker without a port.
+
+It adds to `HttpService` what an application of several services needs:
+
+- A service with `once = true`, such as a migration, runs to its end on one node before any program starts.
+- Operations can have any name, such as "order", and each returns an ID. An operation's *effects* are what it must leave
+  behind under that ID, such as one row in the table `orders` and one in `payments`.
+- Queries read those effects, with a GET request or a command.
+"""
+
+import os
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.command import Command
+from chaosctl.services.adapter.http.exchange import APPLICATION_OPERATION, RequestTemplate
+from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, value_at
+from chaosctl.services.adapter.http.options import HttpOptions
+from chaosctl.services.adapter.http.service import HttpService, Operation
+from chaosctl.services.adapter.http.session import HttpSession
+from chaosctl.services.adapter.query import MAX_QUERY_S
+from chaosctl.services.adapter.tcp_sockets import has_tcp_socket
+from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.servers.system import Indeterminate, Refused
+
+ONCE_DONE_FILE = Path("../../../once.done")
+"""Appears in the run's folder when all `once` programs have succeeded. Relative to a node's data folder."""
+
+MAX_SILENT_START_S = 5.0
+"""A program without a `ready` URL counts as ready after this time, even if we have seen no socket of it.
+
+We only poll for sockets, so we can miss a worker that closes each connection at once.
+"""
+
+POLL_S = 0.05
+
+
+class ProgramOptions(HttpOptions, frozen=True):
+    """The keys of `ServiceTable` for one replica. `ready` is empty for a worker."""
+
+    has_effects: bool = False
+    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
+    once: list[Command] = msgspec.field(default_factory=list)
+    once_node: str = ""
+    """The node that runs the `once` programs. The others wait for it."""
+
+
+class Program(HttpService):
+    """Starts the program, sends it operations of any name, and runs `get` and `command` queries."""
+
+    Options = ProgramOptions
+    options: ProgramOptions
+    _started_s: float
+    """When `start` returned the program's command, on the monotonic clock."""
+
+    # Starting the node
+
+    def start(self) -> list[list[str]]:
+        """Return the command of the program, after the `once` programs have ended. Raises Refused if one fails."""
+        if self.options.once:
+            self._run_or_await_once_programs()
+        self._started_s = time.monotonic()
+        return super().start()
+
+    def is_ready(self, session: HttpSession) -> bool:
+        """Ask `ready`. A program without it is ready when it listens or connects."""
+        if self.options.ready:
+            return super().is_ready(session)
+        running_s = time.monotonic() - self._started_s
+        return has_tcp_socket(descendants(os.getpid())) or running_s > MAX_SILENT_START_S
+
+    def _run_or_await_once_programs(self) -> None:
+        done_file = Path(os.path.normpath(self.node.folder / ONCE_DONE_FILE))
+        while not done_file.exists():
+            if self.node.name == self.options.once_node:
+                for command in self.options.once:
+                    sys.stderr.write(command.run(self._node_values))
+                done_file.touch()
+            time.sleep(POLL_S)
+
+    # Operations with effects
+
+    def value_field(self, operation: str) -> str | None:
+        return "id" if self.options.has_effects else super().value_field(operation)
+
+    def is_read_only(self, operation: str) -> bool:
+        """Return False for every operation of an application: even one called "audit" must have effects."""
+        return not self.options.has_effects and super().is_read_only(operation)
+
+    def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
+        if self.options.has_effects:
+            return self._perform_with_effects, [operation]
+        return super().method_for(operation)
+
+    def _perform_with_effects(self, session: HttpSession, operation: Operation) -> str:
+        """Send an operation, and return the ID under which its effects must appear."""
+        exchange = self._send_operation(session, operation)
+        # The user chooses the names, so an operation called "transfer" must not get the rules of the bank workload.
+        exchange = msgspec.structs.replace(exchange, name=APPLICATION_OPERATION)
+        # Before the run, the runner tries each operation without faults. An error in this preflight means that the
+        # experiment file is wrong, so a 401 or a missing ID is reported as such a mistake.
+        is_preflight = "preflight" in operation
+        if not is_preflight:
+            self._raise_if_logged_out(exchange)
+        exchange.raise_for_status()
+        exchange.raise_for_body()
+
+        path = exchange.request.answer
+        # The service chooses the ID if `answer` says where to find it. Otherwise it is the `{id}` that we sent.
+        effect_id = value_at(exchange.document, path) if path else operation["id"]
+        if _is_id(effect_id):
+            return str(effect_id)
+        hint = suggest_path(exchange.document, path, _is_id)
+        why = f'{exchange.summary} has no ID at "{path}".{hint}'
+        if is_preflight:
+            raise Refused(why, ErrorCode.NOT_SUPPORTED)
+        raise Indeterminate(why)
+
+    # Queries
+
+    def query(self, session: HttpSession, source: str | list[str], answer: str) -> list[object]:
+        """Return the values in the response to a GET of the path `source`, or the lines that its command prints."""
+        if isinstance(source, str):
+            return self._query_http(session, url_path=source, json_path=answer)
+        return self._query_command(words=source)
+
+    def _query_command(self, words: list[str]) -> list[object]:
+        command = Command(
+            name=words[0],
+            words=words,
+            folder=self.options.folder,
+            environment=self.options.environment,
+            timeout_s=MAX_QUERY_S,
+        )
+        lines = command.run(self._node_values).splitlines()
+        return [line.strip() for line in lines if line.strip()]
+
+    def _query_http(self, session: HttpSession, url_path: str, json_path: str) -> list[object]:
+        response = session.send_slow(RequestTemplate("GET", url_path), session.logged_in_values(), MAX_QUERY_S)
+        summary = f"GET {url_path}: {session.describe(response)}"
+        if not response.is_2xx:
+            raise Refused(summary)
+        values = _ids_or_count_at(parse_body(response.body), json_path)
+        if values is None:
+            raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
+        return values
+
+
+def _ids_or_count_at(document: object, path: str) -> list[object] | None:
+    """Return the IDs in a list, or one integer such as the length of a queue. Return None for anything else.
+
+    In the path "orders.*.id", `*` means each item of the list at "orders".
+    """
+    list_path, _, item_path = path.partition("*")
+    selected = value_at(document, list_path.strip("."))
+    if isinstance(selected, list):
+        ids = [value_at(item, item_path.strip(".")) for item in selected]
+        return ids if all(map(_is_id, ids)) else None
+    return [selected] if type(selected) is int else None
+
+
+def _is_id(value: object) -> bool:
+    return type(value) in (int, str)

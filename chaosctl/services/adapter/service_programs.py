@@ -1,0 +1,108 @@
+"""Runs the programs of one node as children of its adapter, and ties their lives to the adapter's.
+
+The *adapter* is the process that the runner starts for a node of a real service, and the runner watches only that
+process. So the adapter exits when a program ends on its own, and kills all programs when it exits.
+
+The adapter's last line on stderr gives the reason. Its prefix tells the runner what happened:
+
+    SERVICE_EXIT_PREFIX    a program of the service ended
+    ADAPTER_EXIT_PREFIX    the adapter gave up, for example because the service never became ready
+    REFUSAL_PREFIX         the service is not to blame, so the run ends without a verdict
+"""
+
+import ctypes
+import os
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+from chaosctl.node.host import SETTINGS_VARIABLE
+from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.servers.system import System
+from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
+from chaosctl.support.masking import mask
+
+PR_SET_CHILD_SUBREAPER = 36
+"""The prctl(2) option that keeps the service's daemonized children in our process tree, where faults find them."""
+
+Process = subprocess.Popen[bytes]
+
+_exit_lock = threading.Lock()
+
+
+class ServicePrograms:
+    """The running programs of a node. Create it before the `System`, which may start processes too."""
+
+    def __init__(self) -> None:
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        self._processes: list[Process] = []
+        self._is_terminating = False
+
+    def start(self, commands: list[list[str]], system: System) -> None:
+        """Start the programs, in the folder and with the environment that the system asks for."""
+        self._processes = [_start_process(command, system) for command in commands]
+        for process in self._processes:
+            threading.Thread(target=self._exit_when_ended, args=(process,), daemon=True).start()
+
+    def terminate(self, when_ended: Callable[[], None]) -> None:
+        """Stop the programs in the background, like a container: SIGTERM, then SIGKILL for any remaining children."""
+
+        def stop_all() -> None:
+            for process in self._processes:
+                process.terminate()
+            for process in self._processes:
+                process.wait()
+            _kill_descendants()
+            when_ended()
+
+        self._is_terminating = True
+        threading.Thread(target=stop_all, daemon=True).start()
+
+    def _exit_when_ended(self, process: Process) -> None:
+        """Exit when a program ends on its own, so that the runner sees the node exit."""
+        status = process.wait()
+        if self._is_terminating:
+            return
+        cause = f"by signal {-status}" if status < 0 else f"with status {status}"
+        advice = "; it must stay in the foreground" if status == 0 else ""
+        failure_status = max(status, 1)  # The exit is unexpected, also after status 0 or a signal, which is negative.
+        exit_adapter(f"the service ended {cause}{advice}", failure_status, prefix=SERVICE_EXIT_PREFIX)
+
+
+def abort_run(reason: str) -> NoReturn:
+    """End the whole run without a verdict: the service is not to blame."""
+    exit_adapter(reason, prefix=REFUSAL_PREFIX)
+
+
+def exit_adapter(reason: str, status: int = 1, prefix: str = ADAPTER_EXIT_PREFIX) -> NoReturn:
+    """Kill all processes of the service, print the reason, and exit. Any thread may call this."""
+    # The kills below wake the threads that wait for the programs, and those call this function too. The lock is never
+    # released, so they block here, and only the first reason is printed.
+    _exit_lock.acquire()
+    _kill_descendants()
+    sys.stderr.write(f"{prefix}{mask(reason)}\n")  # After the kills, because the runner reads the last line.
+    sys.stderr.flush()
+    os._exit(status)
+
+
+def _start_process(command: list[str], system: System) -> Process:
+    folder = system.working_folder or str(Path.cwd())
+    variables = {name: value for name, value in os.environ.items() if name != SETTINGS_VARIABLE}
+    variables.update(system.environment)
+    variables["PWD"] = folder
+    try:
+        # Our stdout belongs to the runner, so the program's goes to the node's log.
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)
+    except OSError as error:
+        exit_adapter(f"cannot start {command[0]!r}: {error.strerror}")
+
+
+def _kill_descendants() -> None:
+    for pid in descendants(os.getpid()):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)

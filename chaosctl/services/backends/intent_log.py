@@ -1,0 +1,69 @@
+"""Keeps the events of a two-phase commit step until the database server has taken that step.
+
+Checks must see the event "committed" exactly if the server has committed. But a node can crash between the statement
+and the event, and a statement such as COMMIT PREPARED cannot store an event. So `SqlDatabase` works in this order:
+
+1. Write the events to this log, in the node's own store.
+2. Run the statement.
+3. Send the events, and delete them from the log.
+
+After a crash, the server's list of prepared transactions shows whether step 2 took effect. A `gid` is the global ID
+under which the server lists a transaction.
+"""
+
+from collections.abc import Container
+from typing import Literal
+
+from chaosctl.node.codec import encode, value_decoder
+from chaosctl.node.reporter import EventBuffer, EventReporter, HeldEvent
+from chaosctl.node.role import WriteCallback
+from chaosctl.node.store import NodeStore
+
+Step = Literal["prepared", "committed", "aborted"]
+
+
+class IntentLog:
+    """The entries of one role, which are the keys of the node's store that start with `prefix`."""
+
+    def __init__(self, store: NodeStore, events: EventReporter, prefix: str) -> None:
+        self._store = store
+        self._events = events
+        self._prefix = prefix
+
+    async def record(self, step: Step, gid: str, then: WriteCallback | None) -> list[HeldEvent]:
+        """Call `then`, store the events that it emits durably, and return them unsent.
+
+        `then` is the role's callback that reports the step. It runs before the server takes the step, so its events are
+        held back. The caller sends them once the statement has succeeded.
+        """
+        held = EventBuffer()
+        if then is not None:
+            with self._events.holding(held):
+                then()
+        if held.events:
+            self._store.write(self._key(step, gid), encode(held.events))
+            await self._store.sync()
+        return held.events
+
+    def forget(self, step: Step, gid: str) -> None:
+        """Delete the entry of a step that has ended. The deletion reaches the disk with the next sync."""
+        self._store.write(self._key(step, gid), None)
+
+    async def recover(self, prepared: Container[str]) -> None:
+        """After a restart, send the events of the steps that the server took, and discard the others.
+
+        `prepared` has the gids that the server lists as prepared now.
+        """
+        keys = sorted(key for key in self._store.memory if key.startswith(self._prefix))
+        for key in keys:
+            step, _, gid = key.removeprefix(self._prefix).partition("/")
+            # PREPARE adds a gid to the server's list, and a commit or rollback removes it.
+            was_taken = gid in prepared if step == "prepared" else gid not in prepared
+            if was_taken:
+                decode = value_decoder(list[HeldEvent])
+                self._events.move_to_outbox(decode(self._store.memory[key]))
+            self._store.write(key, None)
+        await self._store.sync()
+
+    def _key(self, step: Step, gid: str) -> str:
+        return f"{self._prefix}{step}/{gid}"

@@ -1,0 +1,299 @@
+"""A role's `Database` on a real SQL server, for any `Dialect`.
+
+The hard part is *durable events*, with which a role reports a change, such as "committed". The checks must see such an
+event if and only if the server has made the change durable. That must hold even if the node crashes between the commit
+and the report. So the event is *held* back, and stored until it has been sent:
+
+- A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
+  restart if necessary.
+- The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
+  `IntentLog`.
+
+A `gid` is the global ID of a transaction in two-phase commit. A `point` names a step, so that a fault can crash the
+node just before or after it.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from typing import Any, TypeVar
+
+import trio
+
+from chaosctl.node.database import LocalTransaction
+from chaosctl.node.incarnation import Incarnation
+from chaosctl.node.messages import ErrorCode, RpcError
+from chaosctl.node.outbox import EVENT_PREFIX
+from chaosctl.node.points import Point
+from chaosctl.node.reporter import EventBuffer, HeldEvent
+from chaosctl.node.role import WriteCallback
+from chaosctl.services.backends.connection import Connection, ConnectionLost, Pool, ServerLink
+from chaosctl.services.backends.dialect import Dialect, StatementRejected, load_dialect
+from chaosctl.services.backends.intent_log import IntentLog, Step
+
+T = TypeVar("T")
+
+MAX_TRANSACTIONS = 16
+"""Concurrent transactions; further ones wait. PostgreSQL accepts 100 connections by default."""
+
+MAX_FINISHERS = 4
+"""A separate pool, so that a prepared transaction can finish while all other connections wait for its locks."""
+
+
+class SqlDatabase:
+    """Implements `role.Database`. `server` has the form "dialect:address"."""
+
+    def __init__(self, incarnation: Incarnation, role: str, lock_timeout: float, server: str, link: ServerLink) -> None:
+        kind, _, address = server.partition(":")
+        self.dialect: Dialect = load_dialect(kind)(address, f"chaosctl {role}")
+        self._store = incarnation.store
+        self._events = incarnation.events
+        self._points = incarnation.points
+        self._clock = incarnation.clock
+        self._role = role
+        self._lock_timeout = lock_timeout
+        self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
+
+        self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
+        self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
+        self._busy_gids: dict[str, trio.Event] = {}  # Each is set when the statement in progress ends.
+        self._sent_event_keys: list[str] = []  # The next commit deletes these rows.
+
+        self._transaction_pool = Pool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
+        self._finisher_pool = Pool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
+
+    async def open(self) -> None:
+        """Wait for the server, load the in-doubt transactions, and send the events that a crash held back."""
+        await self._kill_other_connections()  # The first call also creates the table.
+        in_doubt = await self._finisher_pool.call_until_answered(self.dialect.in_doubt)
+        self._in_doubt = dict.fromkeys(in_doubt.value)
+
+        event_rows = await self._read_event_rows()
+        self._events.move_to_outbox(HeldEvent(key, line) for key, line in sorted(event_rows.items()))
+        await self._intent_log.recover(self._in_doubt)
+        self._sent_event_keys.extend(event_rows)
+
+    @asynccontextmanager
+    async def transaction(self, point: str = "transaction", gid: str | None = None) -> AsyncIterator["SqlTransaction"]:
+        """Yield a transaction that commits when the block ends, and rolls back if it raises."""
+        crash_point = Point.of(self._role, point)
+        await self._points.reach(crash_point.pre)
+        transaction = SqlTransaction(self, await self._begin(gid), gid)
+        try:
+            with self._events.holding(transaction.held):
+                yield transaction
+            if not transaction.is_over:
+                await self._commit(transaction)
+        finally:
+            if not transaction.is_over:
+                await self._roll_back(transaction)
+        await self._points.reach(crash_point.post)
+
+    async def commit_prepared(
+        self, gid: str, point: str = "commit-prepared", then: WriteCallback | None = None
+    ) -> bool:
+        return await self._finish(gid, Point.of(self._role, point), then, commits=True)
+
+    async def rollback_prepared(
+        self, gid: str, point: str = "rollback-prepared", then: WriteCallback | None = None
+    ) -> bool:
+        return await self._finish(gid, Point.of(self._role, point), then, commits=False)
+
+    def prepared(self) -> list[str]:
+        """Return the gids that are in doubt here (prepared, but not yet committed or rolled back), oldest first.
+
+        A gid whose commit or rollback is already running is left out.
+        """
+        return [gid for gid in self._in_doubt if gid not in self._busy_gids]
+
+    async def prepare(self, transaction: "SqlTransaction", point: str, then: WriteCallback | None) -> None:
+        """Make a transaction durable but undecided. Raises RpcError if that fails or the outcome is unknown."""
+        gid = transaction.gid
+        crash_point = Point.of(self._role, point)
+        assert gid is not None, "a transaction that is to be prepared begins with its gid"
+        await self._points.reach(crash_point.pre)
+        if gid in self._in_doubt or gid in self._busy_gids:
+            raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
+
+        with self._marked_busy(gid):
+            held = await self._intent_log.record("prepared", gid, then)
+            await self.call(transaction, self.dialect.put, transaction.writes)
+            await self._send_prepare(transaction, gid, held)
+            transaction.is_over = True
+            # MariaDB lets another connection finish the transaction only after this one has closed.
+            is_usable = not self.dialect.ties_prepared_to_connection
+            self._transaction_pool.release(transaction.connection, is_usable=is_usable)
+            await self._store.sync()
+        await self._points.reach(crash_point.post)
+
+    async def call(self, transaction: "SqlTransaction", function: Callable[..., T], *arguments: Any) -> T:
+        """Call a dialect method within a transaction. Raises RpcError if the server refuses or is unreachable."""
+        try:
+            return await transaction.connection.call(function, *arguments)
+        except StatementRejected as rejection:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
+        except ConnectionLost as lost:
+            transaction.connection.abandon()
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
+
+    # Plain transactions
+
+    async def _begin(self, gid: str | None) -> Connection:
+        lock_timeout_s = self._clock.true_seconds(self._lock_timeout)
+        try:
+            return await self._transaction_pool.acquire(self.dialect.begin, gid, lock_timeout_s)
+        except ConnectionLost as lost:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
+
+    async def _commit(self, transaction: "SqlTransaction") -> None:
+        """Commit the writes and the held events.
+
+        If there are none, return without ending the transaction, so that the caller rolls it back. That removes the
+        placeholder rows which the dialect has inserted to lock missing keys.
+        """
+        held = list(transaction.held.events)
+        if not transaction.writes and not held:
+            return
+
+        event_rows = dict(held)
+        # The events of earlier commits have been sent, so this commit removes their rows. Writing None deletes a row.
+        deletions = dict.fromkeys(self._sent_event_keys)
+        self._sent_event_keys = []
+        await self.call(transaction, self.dialect.put, {**transaction.writes, **event_rows, **deletions})
+        await self._send_commit(transaction, event_keys=list(event_rows))
+
+        if held:
+            self._events.move_to_outbox(held)
+            await self._store.sync()
+            self._sent_event_keys.extend(event_rows)
+
+    async def _send_commit(self, transaction: "SqlTransaction", event_keys: list[str]) -> None:
+        """Run COMMIT and release the connection. Raises RpcError unless the transaction is known to be committed."""
+        transaction.is_over = True
+        is_usable = False
+        try:
+            await transaction.connection.call(self.dialect.commit)
+            is_usable = True
+        except ConnectionLost as lost:
+            why = f"the database was gone before it had committed: {lost}"
+            if not event_keys:  # No row can show whether it committed, so the outcome is indeterminate.
+                raise RpcError(ErrorCode.CRASH, why) from lost
+            if not await self._has_committed(event_keys[0]):
+                raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, why) from lost
+        finally:
+            self._transaction_pool.release(transaction.connection, is_usable=is_usable)
+
+    async def _has_committed(self, event_key: str) -> bool:
+        """Resolve a commit whose answer was lost: kill its connection, then look for one of its event rows."""
+        await self._kill_other_connections()
+        return event_key in await self._read_event_rows()
+
+    async def _kill_other_connections(self) -> None:
+        """End this role's other connections on the server, so that none of their statements takes effect later."""
+        await self._finisher_pool.call_until_answered(self.dialect.take_over)
+
+    async def _read_event_rows(self) -> dict[str, bytes]:
+        answer = await self._finisher_pool.call_until_answered(self.dialect.scan, EVENT_PREFIX)
+        return answer.value
+
+    async def _roll_back(self, transaction: "SqlTransaction") -> None:
+        transaction.is_over = True
+        connection = transaction.connection
+        was_lost = False
+        try:
+            if not connection.is_abandoned:
+                await connection.call(self.dialect.rollback)
+        except ConnectionLost:  # The server rolls back by itself when a connection ends.
+            was_lost = True
+        finally:
+            self._transaction_pool.release(connection, is_usable=not was_lost and not connection.is_abandoned)
+
+    # Two-phase commit
+
+    @contextmanager
+    def _marked_busy(self, gid: str) -> Iterator[None]:
+        """Make a commit or rollback of this gid wait until the block ends."""
+        done = self._busy_gids[gid] = trio.Event()
+        try:
+            yield
+        finally:
+            del self._busy_gids[gid]
+            done.set()
+
+    async def _send_prepare(self, transaction: "SqlTransaction", gid: str, held: list[HeldEvent]) -> None:
+        """Run PREPARE and send its events.
+
+        If the server rejects the statement, nothing is prepared. After a lost connection or a cancellation, the
+        transaction may be prepared and hold locks. So the gid then counts as in doubt, and the role will finish it
+        later.
+        """
+        is_outcome_known = False
+        try:
+            await self.call(transaction, self.dialect.prepare, gid)
+            self._in_doubt[gid] = None
+            self._events.move_to_outbox(held)
+            is_outcome_known = True
+        except RpcError as error:
+            is_outcome_known = isinstance(error.__cause__, StatementRejected)
+            raise
+        finally:
+            if not is_outcome_known:
+                self._in_doubt[gid] = None
+                self._unconfirmed_prepares.add(gid)
+            self._intent_log.forget("prepared", gid)
+
+    async def _finish(self, gid: str, crash_point: Point, then: WriteCallback | None, *, commits: bool) -> bool:
+        """Commit or roll back a prepared transaction. Return False if `gid` is not in doubt here."""
+        await self._points.reach(crash_point.pre)
+        while gid in self._busy_gids:
+            await self._busy_gids[gid].wait()
+        is_in_doubt = gid in self._in_doubt
+        if is_in_doubt:
+            with self._marked_busy(gid):
+                await self._apply_decision(gid, then, commits=commits)
+        await self._points.reach(crash_point.post)
+        return is_in_doubt
+
+    async def _apply_decision(self, gid: str, then: WriteCallback | None, *, commits: bool) -> None:
+        """Finish a prepared transaction and send its events, unless another client has already finished it."""
+        step: Step = "committed" if commits else "aborted"
+        held = await self._intent_log.record(step, gid, then)
+
+        may_be_unprepared = gid in self._unconfirmed_prepares
+        if may_be_unprepared:
+            await self._kill_other_connections()  # Its PREPARE may still be running.
+        finish = partial(self.dialect.finish, commits=commits)
+        was_finished_now, was_repeated = await self._finisher_pool.call_until_answered(finish, gid)
+        self._in_doubt.pop(gid, None)
+        self._unconfirmed_prepares.discard(gid)
+
+        # If the server did not know the gid, the events are usually not ours to send. The exception is a repeated call:
+        # our first attempt may have finished the transaction and lost only the answer. But if PREPARE was never
+        # confirmed, the transaction may never have existed, and we report nothing.
+        if was_finished_now or (was_repeated and not may_be_unprepared):
+            self._events.move_to_outbox(held)
+        self._intent_log.forget(step, gid)
+        await self._store.sync()
+
+
+class SqlTransaction(LocalTransaction):
+    """A transaction that takes its locks on the server and buffers its writes until the end."""
+
+    def __init__(self, database: SqlDatabase, connection: Connection, gid: str | None) -> None:
+        super().__init__(database, gid)
+        self.connection = connection
+        self.held = EventBuffer()
+        self._call = partial(database.call, self)
+        self._dialect = database.dialect
+        self._locked_rows: dict[str, bytes | None] = {}
+
+    async def lock(self, key: str) -> None:
+        """Lock a row until the transaction ends; raises LockTimeout after the database's lock timeout."""
+        if key not in self._locked_rows:
+            self._locked_rows[key] = await self._call(self._dialect.lock_and_get, key)
+
+    def locked_row(self, key: str) -> bytes | None:
+        return self._locked_rows[key]
+
+    async def committed_rows(self, prefix: str) -> dict[str, bytes]:
+        return await self._call(self._dialect.scan, prefix)

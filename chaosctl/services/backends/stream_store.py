@@ -1,0 +1,173 @@
+"""A role's `Store` in Redis, so that Redis acts as the disk of a transactional message broker.
+
+Each table, the part of a key before its first slash, is a stream, and each key is an entry. The role works on a
+cache in memory, and a sync writes all its changes in one Redis transaction. A broken connection may mean that Redis has
+crashed. The cache is then loaded again, so that the role loses whatever Redis has lost.
+
+A *durable event* is a role's report to the runner that must arrive only if the writes before it are stored. So it is
+held until the next sync, which stores it in the outbox table together with those writes. Then it is sent, and a later
+sync deletes it (the transactional outbox pattern).
+"""
+
+from collections import defaultdict
+from typing import Any
+
+import trio
+
+from chaosctl.node.codec import encode, value_decoder
+from chaosctl.node.incarnation import Incarnation
+from chaosctl.node.points import Point
+from chaosctl.node.reporter import HeldEvent
+from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
+from chaosctl.services.backends.redis import Change, RedisStreams
+
+OUTBOX_TABLE = "told"
+"""The table of durable events that may not have reached the runner yet."""
+
+Entries = dict[str, dict[bytes, bytes]]
+"""Values by key and entry id. A retried write can leave several entries, of which the last counts."""
+
+
+class StreamStore:
+    """Implements `role.Store`. Reads and writes use a cache in memory until `sync`."""
+
+    def __init__(self, folder: str, incarnation: Incarnation, role: str) -> None:
+        self._client = RedisStreams(folder)
+        self._incarnation = incarnation
+        self._role = role
+        self._connection = self._new_connection()
+        self._entries: Entries = {}  # What Redis has.
+        self._cache: dict[str, bytes] = {}  # What the role sees.
+        self._dirty: dict[str, bytes | None] = {}  # What the next sync writes. None deletes a key.
+        self._sync_lock = trio.Lock()
+        self.held: list[HeldEvent] = []
+        """Durable events since the last sync. The node's event reporter appends to this list."""
+
+    async def open(self) -> None:
+        """Wait for Redis, load its data, and send the events that a crash held back."""
+        await self._load_until_answered()
+        outbox_keys = sorted(key for key in self._entries if key.startswith(f"{OUTBOX_TABLE}/"))
+        events = [HeldEvent(key.removeprefix(OUTBOX_TABLE), self._cache[key]) for key in outbox_keys]
+        await self._send_events(events)
+
+    def put(self, key: str, value: object) -> None:
+        self._cache[key] = self._dirty[key] = encode(value)
+
+    def get(self, key: str, kind: Any, default: Any = None) -> Any:
+        value = self._cache.get(key)
+        return default if value is None else value_decoder(kind)(value)
+
+    def delete(self, key: str) -> None:
+        self._cache.pop(key, None)
+        self._dirty[key] = None
+
+    def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
+        decode = value_decoder(kind)
+        return {key: decode(value) for key, value in sorted(self._cache.items()) if key.startswith(prefix)}
+
+    async def sync(self, point: str = "sync") -> None:
+        """Wait until Redis has acknowledged all earlier writes. Retries for as long as Redis is down.
+
+        `point` names this step, so that a fault can crash the node just before or after it.
+        """
+        crash_point = Point.of(self._role, point)
+        await self._incarnation.points.reach(crash_point.pre)
+        async with self._sync_lock:
+            await self._flush()
+        await self._incarnation.points.reach(crash_point.post)
+
+    # Writing to Redis
+
+    async def _flush(self) -> None:
+        """Store the dirty keys and the held events together, and then send the events."""
+        # Take both before the first await: other handlers write while we wait for Redis.
+        held, self.held = self.held, []
+        changes, self._dirty = self._dirty, {}
+        # The key of an event starts with a slash, so "/event/..." becomes "told/event/...".
+        changes |= {OUTBOX_TABLE + key: line for key, line in held}
+        if not changes:
+            return
+
+        is_written = False
+        try:
+            while not is_written:
+                is_written = await self._try_to_write(changes)
+        finally:
+            if not is_written:  # Cancelled: the next sync writes it.
+                self.held = held + self.held
+                self._dirty = changes | self._dirty
+                self._replace_connection()
+
+        if held:
+            await self._send_events(held)
+
+    async def _send_events(self, events: list[HeldEvent]) -> None:
+        """Send events of the outbox to the runner, and let the next sync delete them."""
+        self._incarnation.events.move_to_outbox(events)
+        await self._incarnation.store.sync()  # The events leave once the node's own store has synced them.
+        for key, _line in events:
+            self._dirty[OUTBOX_TABLE + key] = None
+
+    async def _try_to_write(self, changes: dict[str, bytes | None]) -> bool:
+        """Return whether Redis acknowledged the changes. If not, reconnect and reload."""
+        try:
+            await self._write(changes)
+        except ConnectionLost:
+            await self._reconnect()
+            await self._reload(changes)
+            return False
+        return True
+
+    async def _write(self, changes: dict[str, bytes | None]) -> None:
+        replacements = []
+        for key, value in changes.items():
+            old_ids = list(self._entries.get(key, ()))
+            replacements.append(Change(self._stream_of(key), key, old_ids, value))
+
+        entry_ids = await self._connection.call(self._client.replace, replacements)
+        for (key, value), entry_id in zip(changes.items(), entry_ids, strict=True):
+            self._entries.pop(key, None)
+            if value is not None:
+                self._entries[key] = {entry_id: value}
+
+    # Reading from Redis
+
+    async def _load_until_answered(self) -> None:
+        """Load the cache, and retry until Redis answers."""
+        while True:
+            try:
+                return await self._load()
+            except ConnectionLost:
+                await self._reconnect()
+
+    async def _load(self) -> None:
+        stream_entries = await self._connection.call(self._client.read_all, self._stream_of(""))
+        entries: defaultdict[str, dict[bytes, bytes]] = defaultdict(dict)
+        for entry_id, key, value in stream_entries:
+            entries[key][entry_id] = value
+        self._entries = dict(entries)
+        self._cache = {entry.key: entry.value for entry in stream_entries}  # The last entry of a key wins.
+
+    async def _reload(self, changes: dict[str, bytes | None]) -> None:
+        """Load the cache again, and reapply the writes that Redis has not acknowledged."""
+        await self._load_until_answered()
+        for key, value in (changes | self._dirty).items():
+            if value is None:
+                self._cache.pop(key, None)
+            elif not key.startswith(OUTBOX_TABLE):
+                self._cache[key] = value
+
+    async def _reconnect(self) -> None:
+        self._replace_connection()
+        await trio.sleep(RETRY_S)
+
+    def _replace_connection(self) -> None:
+        self._connection.abandon()
+        self._connection = self._new_connection()
+
+    def _new_connection(self) -> Connection:
+        return Connection(self._client, trio.CapacityLimiter(1))
+
+    def _stream_of(self, key: str) -> str:
+        table, _, _rest = key.partition("/")
+        return f"{self._role}.{table}"

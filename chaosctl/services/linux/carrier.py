@@ -1,0 +1,54 @@
+"""What a carrier needs from the runner. A carrier moves the traffic between real programs, and applies faults to it.
+
+There are two: `TcpProxy` forwards byte streams, and `PacketNetwork` forwards IP packets. The runner passes the same
+arguments to the `carry` method of either. They are declared here, because this package cannot import the runner.
+
+A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". An experiment can aim
+a fault at a label, or start a fault when such a message passes. Only `TcpProxy` uses labels.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Protocol
+
+from chaosctl.faults.network.labelled import LabelledMessage
+
+RootPids = Callable[[], Mapping[str, int]]
+"""Returns the pid at the root of each node's process tree. It changes when a node restarts."""
+
+ReportProblem = Callable[[str, str], None]
+"""Takes a node, and a sentence that says why faults did not affect its connections as the experiment demands."""
+
+
+class Clock(Protocol):
+    """The time of the run, in nanoseconds since the runtime began."""
+
+    def now_ns(self) -> int: ...
+
+    async def sleep_until(self, time_ns: int) -> None: ...
+
+
+class Labeller(Protocol):
+    """Finds the messages in the traffic of an application, and gives each a label such as "POST /pay"."""
+
+    def open(self, clients: Sequence[str], server: str) -> "LabelledConnection":
+        """Begin to read a connection. `clients` has the node that opened it, or all that may have."""
+
+    def saw_bypass(self, node: str, address: str) -> None:
+        """Note that a node is connected to a server outside the experiment. No fault can affect that connection."""
+
+
+class LabelledConnection(Protocol):
+    """The messages of one connection."""
+
+    def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
+        """Yield the start offset and the label of each message that ends in `data`.
+
+        A message can start a fault. That happens before the message is yielded, so the caller can apply the new fault
+        to this very message.
+        """
+
+    def delivered(self, message: LabelledMessage) -> None:
+        """Note that the receiver has got a message."""
+
+    def close(self) -> None:
+        """Note that the connection has ended, so the messages that were not delivered are lost."""

@@ -1,0 +1,150 @@
+"""The runner's side of `network = "packets"`, in which each node has its own namespace and IP address.
+
+Programs see the addresses that they would have on separate machines, and faults can drop single packets. A separate
+process (`switch.py`) forwards the packets. This module starts it and sends it the effects of faults.
+
+An *effect* is what an active fault does to traffic, such as "drop 10% of what n1 sends to n2". The runner's `Network`
+holds the effects, and passes each change on through `add_effect`, `remove_effect` and `cut_power`.
+"""
+
+import subprocess
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import permutations
+from multiprocessing import Pipe
+from typing import Any
+
+import trio
+
+from chaosctl.experiment.model import NetworkTable
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.network import TCP_DATA, Network
+from chaosctl.services.linux import switch
+from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
+from chaosctl.services.linux.namespaces import node_ip_address
+from chaosctl.services.linux.ports import PortMapping
+from chaosctl.services.linux.programs import python_command
+from chaosctl.services.linux.switch import (
+    AddEffect,
+    CutPower,
+    LinkFilter,
+    RemoveEffect,
+    Request,
+    Setup,
+    SetupFailed,
+)
+from chaosctl.support.errors import RunError
+
+SWITCH_TIMEOUT_S = 30.0
+"""The switch normally answers within a millisecond."""
+
+MAX_QUEUE_S = 0.5
+"""Packets that would queue longer at a slow link are dropped, as by a router, so that TCP slows down."""
+
+SWITCH_EXITED_MESSAGE = (
+    "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
+)
+
+
+class PacketNetwork:
+    """A context manager that owns the switch process and the nodes' namespaces.
+
+    Every node has the ports `port_numbers`. If there is a `capture_path`, the switch records all packets in that file.
+    """
+
+    def __init__(
+        self,
+        nodes: Sequence[str],
+        port_numbers: Sequence[int],
+        network: NetworkTable,
+        seed: int,
+        capture_path: str | None = None,
+    ) -> None:
+        ip_addresses = {node: node_ip_address(number) for number, node in enumerate(nodes, start=1)}
+        self._setup = Setup(network, ip_addresses, seed, capture_path)
+        self._handles: dict[Effect, int] = {}  # The switch's number for each active effect.
+
+        self.namespaces: dict[str, list[str]] = {}
+        """For each node, the paths of the namespaces that it must enter. Known once the switch runs."""
+        self.port_mappings: dict[tuple[str, int], PortMapping] = {}
+        """By node and port number. No proxy is in between, so peers connect where the program listens."""
+        for node, ip_address in ip_addresses.items():
+            for port in port_numbers:
+                address = f"{ip_address}:{port}"
+                self.port_mappings[node, port] = PortMapping(inside=address, outside=address)
+
+    def __enter__(self) -> "PacketNetwork":
+        self._pipe, switch_end = Pipe()
+        with switch_end:
+            self._process = subprocess.Popen(
+                python_command(switch.__name__, str(switch_end.fileno())),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                pass_fds=[switch_end.fileno()],
+                start_new_session=True,  # Ctrl-C is for the runner. The switch exits when the pipe closes.
+            )
+
+        reply = self._request(self._setup)
+        if isinstance(reply, SetupFailed):
+            self.__exit__()
+            raise RunError(f"cannot make a network for each node: {reply.reason}")
+        self.namespaces = reply.namespaces
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self._pipe.close()
+        try:
+            self._process.wait(SWITCH_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.wait()
+
+    async def carry(
+        self,
+        network: Network,
+        _clock: Clock,
+        _root_pids: RootPids,
+        _report: ReportProblem,
+        _labeller: Labeller | None = None,
+    ) -> None:
+        """Mirror the effects of `network` to the switch until cancelled. Raises RunError if the switch exits.
+
+        The other arguments are those of `TcpProxy.carry`. A packet names its sender, so they are not needed here.
+        """
+        network.delegate_to(self)
+        # The switch only ever replies, and `_request` reads each reply before any other task runs. So the pipe becomes
+        # readable here only when the switch has exited.
+        await trio.lowlevel.wait_readable(self._pipe.fileno())
+        raise RunError(SWITCH_EXITED_MESSAGE)
+
+    def add_effect(self, effect: Effect) -> bool:
+        """Apply an effect in the switch, and return whether it concerns any link between nodes."""
+        all_links = permutations(self._setup.ip_addresses, 2)
+        links = frozenset((source, dest) for source, dest in all_links if effect.matches(source, dest, TCP_DATA))
+        if links:
+            # The effect goes to another process, and its functions cannot be pickled. So `matches` becomes the list of
+            # links that it selects, and the two callbacks are left out.
+            picklable = replace(effect, matches=LinkFilter(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
+            self._handles[effect] = self._request(AddEffect(picklable))
+        return bool(links)
+
+    def remove_effect(self, effect: Effect) -> int:
+        """Remove an effect, and return how many packets it affected."""
+        if effect not in self._handles:
+            return 0
+        affected_count: int = self._request(RemoveEffect(self._handles.pop(effect)))
+        return affected_count
+
+    def cut_power(self, node: str) -> None:
+        """Drop the data left in a killed node's sockets, which Linux would otherwise still send."""
+        self._request(CutPower(node))
+
+    def _request(self, request: Setup | Request) -> Any:
+        """Send a request to the switch and block for its reply, because faults must take effect at once."""
+        try:
+            self._pipe.send(request)
+            if self._pipe.poll(SWITCH_TIMEOUT_S):
+                return self._pipe.recv()
+        except (EOFError, ConnectionError) as error:
+            raise RunError(SWITCH_EXITED_MESSAGE) from error
+        raise RunError(f"the process that carries packets did not answer within {SWITCH_TIMEOUT_S:g} s.")

@@ -1,0 +1,125 @@
+"""Identifies the node that opened a TCP connection, by finding the process that owns the socket.
+
+The source address does not help, because all nodes connect from 127.0.0.1. So the kernel is asked for the inode of the
+socket, and the nodes' processes are searched for a link "socket:[inode]" in /proc/pid/fd.
+
+The TCP proxy needs this to apply the right faults: a partition between n1 and n2 must not stop a connection from n3.
+"""
+
+import os
+import socket
+import struct
+from collections.abc import Iterator, Set
+from contextlib import suppress
+
+from chaosctl.services.linux import netlink
+from chaosctl.services.linux.carrier import RootPids
+from chaosctl.services.linux.loopback import Loopback
+from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
+from chaosctl.services.linux.ports import Address
+from chaosctl.services.linux.process_tree import descendants, parent_of
+
+MAX_RECENT_PIDS = 100
+"""Few processes open most connections, so those that did recently are searched first."""
+
+ANY_STATE_MASK = 0xFFFFFFFF
+
+# Offsets in the kernel's answer: a struct nlmsghdr, then a struct inet_diag_msg (linux/inet_diag.h).
+MESSAGE_TYPE_OFFSET = 4
+INODE_OFFSET = 84
+
+
+class SocketOwners:
+    """Finds the node that has a socket open."""
+
+    def __init__(self, root_pids: RootPids, loopback: Loopback) -> None:
+        self._root_pids = root_pids
+        self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
+        self._recent_pids: list[int] = []
+
+    def close(self) -> None:
+        self._kernel.close()
+
+    def node_of(self, client: Address, server: Address) -> str | None:
+        """Return the node that owns the client's socket, or None if another program does.
+
+        Blocks for milliseconds. Raises LookupError if the socket is already closed.
+        """
+        inode = _client_inode(self._kernel, client, server)
+        node = self.nodes_by_inode({inode}).get(inode)
+        if node is None:
+            # Either another program owns the socket, or a node closed it while we searched. Ask the kernel again: in
+            # the second case, this raises LookupError.
+            _client_inode(self._kernel, client, server)
+        return node
+
+    def nodes_by_inode(self, inodes: Set[int]) -> dict[int, str | None]:
+        """Return the node that has each of these sockets open.
+
+        A socket that no searched process has open is left out. The node is None if the socket was found, but its
+        process is no longer in the tree of any node.
+        """
+        inodes_by_link = {f"socket:[{inode}]": inode for inode in inodes}
+        nodes: dict[int, str | None] = {}
+        if not inodes_by_link:
+            return nodes
+        for pid in self._candidate_pids():
+            for link in _open_files(pid):
+                if link not in inodes_by_link:
+                    continue
+                inode = inodes_by_link.pop(link)
+                self._remember(pid)
+                nodes[inode] = self._node_of_process(pid)
+                if not inodes_by_link:
+                    return nodes
+        return nodes
+
+    def _remember(self, pid: int) -> None:
+        """Move a process to the front of those that are searched first."""
+        others = [other for other in self._recent_pids if other != pid]
+        self._recent_pids = [pid, *others][:MAX_RECENT_PIDS]
+
+    def _candidate_pids(self) -> Iterator[int]:
+        """Yield the processes of all nodes, starting with those that connected recently."""
+        yield from tuple(self._recent_pids)
+        for root in tuple(self._root_pids().values()):
+            yield from (root, *descendants(root))
+
+    def _node_of_process(self, pid: int) -> str | None:
+        """Walk up from a process to the root of a node's tree."""
+        nodes_by_root = {root: node for node, root in self._root_pids().items()}
+        while pid > 1 and pid not in nodes_by_root:
+            pid = parent_of(pid)
+        return nodes_by_root.get(pid)
+
+
+def _client_inode(kernel: socket.socket, client: Address, server: Address) -> int:
+    """Return the inode of the client's socket. sock_diag(7) is far faster than reading /proc/net/tcp.
+
+    An IPv4 query also finds IPv6 sockets that are connected to an IPv4 address, such as Java's.
+    """
+    netlink.send_request(kernel, SOCK_DIAG_BY_FAMILY, _select_connection(client, server))
+    answer = kernel.recv(netlink.MAX_DATAGRAM_BYTES)
+    (message_type,) = struct.unpack_from("=H", answer, MESSAGE_TYPE_OFFSET)
+    if message_type == SOCK_DIAG_BY_FAMILY:
+        (inode,) = struct.unpack_from("=I", answer, INODE_OFFSET)
+        if inode != 0:  # A closed socket stays in the table for a while, without an inode.
+            return int(inode)
+    raise LookupError(f"the connection from {client} is closed")
+
+
+def _select_connection(client: Address, server: Address) -> bytes:
+    """Return a struct inet_diag_req_v2 that selects one connection."""
+    protocol = struct.pack("=BB2xI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE_MASK)
+    ports = struct.pack("!HH", client.port, server.port)
+    hosts = struct.pack("16s16s", socket.inet_aton(client.host), socket.inet_aton(server.host))
+    cookie = struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
+    return protocol + ports + hosts + cookie
+
+
+def _open_files(pid: int) -> Iterator[str]:
+    """Yield the names of a process's open files, the highest descriptors first: they are usually the newest."""
+    with suppress(OSError):  # It has ended, or belongs to another user.
+        for descriptor in reversed(os.listdir(f"/proc/{pid}/fd")):
+            with suppress(OSError):
+                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")

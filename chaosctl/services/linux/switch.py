@@ -1,0 +1,342 @@
+"""A software switch that forwards IP packets between the nodes' namespaces, with the delays and faults of `network/`.
+
+It runs in its own process, because one Python process is too slow for both the runner and every packet. The runner's
+`PacketNetwork` controls it through a pipe:
+
+    runner                                switch
+    Setup                              -> creates the namespaces, and replies with `Ready` or `SetupFailed`
+    AddEffect, RemoveEffect, CutPower  -> applies the request between two packets, and replies with a number
+    closes the pipe                    -> exits
+
+An *effect* is what an active fault does to traffic, such as a delay or a loss on some links. A *link* is one direction
+between two nodes. For each packet, a `Network` decides from the effects whether and when it arrives.
+"""
+
+import sys
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import count
+from multiprocessing.connection import Connection
+from pathlib import Path
+from select import select
+from socket import inet_aton
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.experiment.model import NetworkTable
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.link import MessageInTransit
+from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery, Network
+from chaosctl.node.seeds import random_stream
+from chaosctl.services.linux.capture import Capture
+from chaosctl.services.linux.namespaces import NodeInterface, create_node_networks
+from chaosctl.services.linux.resets import (
+    DEST_IP,
+    VNET_HEADER_BYTES,
+    ConnectionId,
+    connection_of,
+    forge_resets,
+    is_reset,
+    is_syn,
+)
+from chaosctl.support.units import NS_PER_S
+
+MAX_PACKET_BYTES = 128 * 1024
+"""With offloading, one packet can carry 64 KiB of data beside its headers."""
+
+DEFAULT_SEGMENTS_PER_PACKET = 65535
+"""Linux's default for how many TCP segments it combines into one packet: in effect, no limit."""
+
+MAX_BATCH_PACKETS = 64
+"""Packets read from one node before the others get a turn."""
+
+MAX_QUEUE_BYTES = 8 * 1024 * 1024
+"""Packets beyond this are dropped from the queue of a link."""
+
+PACKET_OVERHEAD_BYTES = 300
+"""What a queued packet counts beside its size, so that tiny packets cannot fill the memory."""
+
+NodePair = tuple[str, str]
+"""The source node and the destination node."""
+
+
+# The messages between the runner and the switch.
+
+
+class Setup(msgspec.Struct):
+    """The runner's first message."""
+
+    network: NetworkTable
+    ip_addresses: dict[str, str]
+    """By node."""
+    seed: int
+    capture_path: str | None = None
+
+
+class Ready(msgspec.Struct):
+    """Reply to `Setup`: for each node, the paths of the namespaces that it must enter."""
+
+    namespaces: dict[str, list[str]]
+
+
+class SetupFailed(msgspec.Struct):
+    """Reply to `Setup`: Linux did not permit the namespaces."""
+
+    reason: str
+
+
+class AddEffect(msgspec.Struct):
+    """Request: apply an effect to packets. The reply is a handle for `RemoveEffect`."""
+
+    effect: Effect
+
+
+class RemoveEffect(msgspec.Struct):
+    """Request: end an effect. The reply is the number of packets that it affected."""
+
+    handle: int
+
+
+class CutPower(msgspec.Struct):
+    """Request: drop what the open connections of a node still send. The reply is 0."""
+
+    node: str
+
+
+Request = AddEffect | RemoveEffect | CutPower
+
+
+@dataclass(frozen=True)
+class LinkFilter:
+    """A picklable replacement for `Effect.matches`: a fixed set of (source, destination) pairs."""
+
+    links: frozenset[NodePair]
+
+    def __call__(self, source: str, dest: str, _message_type: str) -> bool:
+        return (source, dest) in self.links
+
+
+# The switch process.
+
+
+def main() -> None:
+    """Create the namespaces, and forward packets until the runner disconnects. `argv[1]` is the pipe's descriptor."""
+    runner = Connection(int(sys.argv[1]))
+    with suppress(EOFError, ConnectionError):
+        setup: Setup = runner.recv()
+        try:
+            interfaces = create_node_networks(setup.ip_addresses.values())
+        except OSError as error:
+            runner.send(SetupFailed(str(error)))
+            return
+        interface_by_node = dict(zip(setup.ip_addresses, interfaces, strict=True))
+        runner.send(Ready({node: interface.namespace_paths() for node, interface in interface_by_node.items()}))
+        Switch(setup, interface_by_node, runner).run()
+
+
+class Switch:
+    """An event loop that reads packets, queues them until they are due, and delivers them."""
+
+    def __init__(self, setup: Setup, interfaces: dict[str, NodeInterface], runner: Connection) -> None:
+        self._network = Network(setup.network, {}, random_stream(setup.seed, "packets"))
+        self._interfaces = interfaces
+        self._runner = runner
+        self._node_by_ip = {inet_aton(address): node for node, address in setup.ip_addresses.items()}
+        self._capture = Capture(Path(setup.capture_path)) if setup.capture_path else None
+
+        self._queue: list[_QueuedPacket] = []  # A heap.
+        self._packet_serials = count()
+        self._last_due_ns: dict[NodePair, int] = {}
+        self._queued_bytes: dict[NodePair, int] = {}
+
+        self._effects: dict[int, Effect] = {}  # By handle.
+        self._handles = count(1)
+        self._opened_since_power_cut: dict[str, set[ConnectionId]] = {}
+        """For each node that lost power, the connections opened since then."""
+
+        has_lossy_link = any(rule.loss or rule.duplicate for rule in setup.network.links)
+        self._is_lossy = bool(setup.network.loss or setup.network.duplicate or has_lossy_link)
+        self._choose_packet_size()
+
+    def run(self) -> None:
+        """Carry packets. Raises EOFError when the runner has gone."""
+        try:
+            self._forward_forever()
+        finally:
+            if self._capture:
+                self._capture.close()
+
+    def _forward_forever(self) -> None:
+        node_by_fd = {interface.packet_socket.fileno(): node for node, interface in self._interfaces.items()}
+        descriptors = [self._runner.fileno(), *node_by_fd]
+        while True:
+            readable, _, _ = select(descriptors, (), (), self._seconds_until_due())
+            for descriptor in readable:
+                if descriptor in node_by_fd:
+                    self._receive(node_by_fd[descriptor])
+                else:
+                    self._handle_request()
+            self._deliver_due()
+
+    def _seconds_until_due(self) -> float | None:
+        """Return the time until the next delivery, or None if no packet waits."""
+        if not self._queue:
+            return None
+        return max(0, self._queue[0].due_ns - time.monotonic_ns()) / NS_PER_S
+
+    # Requests of the runner
+
+    def _handle_request(self) -> None:
+        request: Request = self._runner.recv()
+        match request:
+            case AddEffect(effect):
+                handle = next(self._handles)
+                self._effects[handle] = effect
+                self._network.add_effect(effect)
+                answer = handle
+            case RemoveEffect(handle):
+                effect = self._effects.pop(handle)
+                self._network.remove_effect(effect, time.monotonic_ns())
+                answer = effect.affected_count
+            case CutPower(node):
+                self._opened_since_power_cut[node] = set()
+                answer = 0
+        self._choose_packet_size()
+        self._runner.send(answer)
+
+    def _choose_packet_size(self) -> None:
+        """Tell the nodes whether they may combine TCP segments into packets of up to 64 KiB.
+
+        Large packets are ten times faster to forward, so they are the default. But to lose or reorder one would hit
+        dozens of segments at once, unlike in a real network. So while a fault acts on single packets or limits the
+        bandwidth, each packet carries one segment.
+        """
+        has_packet_fault = any(effect.is_packet_level or effect.bandwidth for effect in self._effects.values())
+        segments = 1 if self._is_lossy or has_packet_fault else DEFAULT_SEGMENTS_PER_PACKET
+        for interface in self._interfaces.values():
+            interface.set_max_segments(segments)
+
+    # Packets
+
+    def _receive(self, source: str) -> None:
+        """Read and route the packets that a node has sent. Those for an unknown address vanish."""
+        packet_socket = self._interfaces[source].packet_socket
+        for _ in range(MAX_BATCH_PACKETS):
+            try:
+                packet = packet_socket.recv(MAX_PACKET_BYTES)
+            except BlockingIOError:
+                return
+            dest = self._node_by_ip.get(packet[DEST_IP])
+            if self._opened_since_power_cut:  # Empty unless a node has lost power.
+                self._note_new_connection(source, dest, packet)
+            if self._predates_power_cut(source, packet):
+                self._drop(packet, "its sender had lost power before")
+            elif dest is not None:
+                message = MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=len(packet))
+                self._route(message, packet)
+
+    def _note_new_connection(self, source: str, dest: str | None, packet: bytes) -> None:
+        """If a packet opens a connection, remember that for each end that has lost power before."""
+        connection = connection_of(packet)
+        if connection is not None and is_syn(packet):
+            for node in (source, dest):
+                if node in self._opened_since_power_cut:
+                    self._opened_since_power_cut[node].add(connection)
+
+    def _predates_power_cut(self, source: str, packet: bytes) -> bool:
+        """Return whether a packet is leftover data of a connection whose sender has since lost power.
+
+        A power cut kills a node's processes, but Linux goes on sending what they wrote to their sockets. A machine
+        without power would not. Resets may pass, because a rebooted machine sends them too for connections that it has
+        forgotten.
+        """
+        if source not in self._opened_since_power_cut:
+            return False
+        connection = connection_of(packet)
+        if connection is None or is_reset(packet):
+            return False
+        return connection not in self._opened_since_power_cut[source]
+
+    def _route(self, message: MessageInTransit, packet: bytes) -> None:
+        """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
+        now_ns = time.monotonic_ns()
+        delivery = self._network.route(message, now_ns)
+        if delivery.dropped:
+            self._drop(packet, delivery.dropped)
+        if delivery.dropped == RESET:
+            self._reset_connection(message, packet)
+
+        is_reordered = self._is_reordered(delivery)
+        # A dropped packet has no arrival time, and a duplicated one has several.
+        for arrival_ns in delivery.deliver_at:
+            due_ns = arrival_ns if is_reordered else self._schedule_in_order(message, arrival_ns)
+            if due_ns <= now_ns:
+                self._send(message.dest, packet)
+            else:
+                self._enqueue(message, packet, due_ns)
+
+    def _is_reordered(self, delivery: Delivery) -> bool:
+        """Return whether a fault that reorders packets has hit this one, so that it need not keep its place."""
+        if not delivery.faults:
+            return False
+        return any(effect.reorder and effect.occurrence in delivery.faults for effect in self._effects.values())
+
+    def _schedule_in_order(self, message: MessageInTransit, arrival_ns: int) -> int:
+        """Put a packet behind the previous one of its link, and return when it is due."""
+        link = (message.source, message.dest)
+        due_ns = max(arrival_ns, self._last_due_ns.get(link, 0))
+        self._last_due_ns[link] = due_ns
+        return due_ns
+
+    def _enqueue(self, message: MessageInTransit, packet: bytes, due_ns: int) -> None:
+        link = (message.source, message.dest)
+        queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
+        if queued_bytes > MAX_QUEUE_BYTES:
+            self._drop(packet, "the queue of this link is full")
+            return
+        self._queued_bytes[link] = queued_bytes
+        heappush(self._queue, _QueuedPacket(due_ns, next(self._packet_serials), message, packet))
+
+    def _reset_connection(self, message: MessageInTransit, packet: bytes) -> None:
+        """Break the connection to which a packet belongs."""
+        if is_reset(packet):
+            self._send(message.dest, packet)
+            return
+        resets = forge_resets(packet)
+        if resets.to_sender is not None:
+            self._send(message.source, resets.to_sender)
+        if resets.to_receiver is not None:
+            self._send(message.dest, resets.to_receiver)
+
+    def _deliver_due(self) -> None:
+        """Deliver the packets that are due, unless a partition has begun meanwhile."""
+        now_ns = time.monotonic_ns()
+        while self._queue and self._queue[0].due_ns <= now_ns:
+            _, _, message, packet = heappop(self._queue)
+            self._queued_bytes[message.source, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
+            if self._network.blocking_fault(message) is None:
+                self._send(message.dest, packet)
+            else:
+                self._drop(packet, "a partition began while it was under way")
+
+    def _drop(self, packet: bytes, reason: str) -> None:
+        if self._capture:
+            self._capture.add_dropped(packet[VNET_HEADER_BYTES:], reason)
+
+    def _send(self, node: str, packet: bytes) -> None:
+        if self._capture:
+            self._capture.add_delivered(packet[VNET_HEADER_BYTES:])
+        with suppress(OSError):  # A full buffer or an invalid packet. A real network would drop it too.
+            self._interfaces[node].packet_socket.send(packet)
+
+
+class _QueuedPacket(NamedTuple):
+    """A delayed packet. Packets sort by due time, and then in order of arrival."""
+
+    due_ns: int
+    serial: int
+    message: MessageInTransit
+    packet: bytes

@@ -1,0 +1,217 @@
+"""A TCP proxy between the nodes of a service, so that faults can affect their connections (`network = "streams"`).
+
+Each port of a node has two addresses. The program listens at the *inside* address. The other nodes know only the
+*outside* address, where the proxy listens:
+
+    n1 --> outside address of n2 --> proxy --> inside address of n2
+
+For each connection, the proxy finds out which node opened it, and lets `tcp_pipe.py` forward both directions with the
+faults of that link. No fault can affect a connection that bypasses the proxy, so it looks for two kinds: *direct*
+connections to another node's inside address, and connections to servers that are not part of the experiment.
+
+The proxy changes two things for the programs. First, `connect` always succeeds; if nothing listens, a reset follows.
+Second, Linux does not tell who owned a closed socket. So if a node connects, writes and closes at once, its bytes get
+the faults of every node that may have sent them.
+"""
+
+import re
+import socket
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from chaosctl.faults.network.network import Network
+from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
+from chaosctl.services.linux.loopback import Loopback, private_loopback
+from chaosctl.services.linux.outside_connections import OutsideConnections
+from chaosctl.services.linux.ports import Address, PortMapping, PortReservations
+from chaosctl.services.linux.socket_owners import SocketOwners
+from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext, forward
+
+HOST = "127.0.0.1"
+LISTEN_BACKLOG = 512
+
+BYPASS_POLL_S = 0.3
+"""How often the proxy looks for connections that go past it."""
+
+MAX_EXIT_S = 0.5
+"""How long the sockets of a killed process may stay open."""
+
+
+@dataclass(frozen=True)
+class _ProxyPort:
+    """One port of a node. The program listens at `inside_port`, and the proxy's `listener` at `outside_port`."""
+
+    node: str
+    inside_port: int
+    outside_port: int
+    listener: socket.socket
+
+
+class TcpProxy:
+    """A context manager that gives every node the ports `port_numbers`, and holds them for the whole run.
+
+    With `is_private`, nodes and proxy get a network that other users cannot reach, if the machine permits that.
+    """
+
+    def __init__(self, nodes: Sequence[str], port_numbers: Sequence[int], *, is_private: bool = False) -> None:
+        self._nodes = list(nodes)
+        self._ports: list[_ProxyPort] = []
+        self.port_mappings: dict[tuple[str, int], PortMapping] = {}
+        """By node, and by the number that the experiment file gives the port."""
+
+        with ExitStack() as resources:
+            self._loopback = resources.enter_context(private_loopback()) if is_private else Loopback()
+            reservations = PortReservations()
+            resources.callback(reservations.release)
+            for node in nodes:
+                for number in port_numbers:
+                    listener = resources.enter_context(self._loopback.new_socket())
+                    self.port_mappings[node, number] = self._listen(node, reservations.reserve(), listener)
+            self._resources = resources.pop_all()
+
+        self.namespaces = dict.fromkeys(nodes, self._loopback.namespaces)
+        """For each node, the paths of the namespaces that it must enter."""
+
+    def __enter__(self) -> "TcpProxy":
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self._resources.close()
+
+    async def carry(
+        self,
+        network: Network,
+        clock: Clock,
+        root_pids: RootPids,
+        report: ReportProblem,
+        labeller: Labeller | None = None,
+    ) -> None:
+        """Forward connections until cancelled, with the delays and faults of `network`."""
+        if not self._ports:
+            return
+        context = ProxyContext(network, clock, report, labeller)
+        owners = self._open_socket_owners(root_pids)
+        async with trio.open_nursery() as nursery:
+            if len(self._nodes) > 1:
+                # The watcher gets a `SocketOwners` of its own, because each remembers the processes that it found last
+                # and searches them first. The watcher mostly finds chaosctl's own adapter processes, which connect to
+                # their node directly. They would displace the processes that `_serve` looks for.
+                nursery.start_soon(self._watch_for_direct_connections, self._open_socket_owners(root_pids), report)
+            if labeller is not None:
+                nursery.start_soon(self._watch_for_outside_connections, root_pids, labeller)
+            for port in self._ports:
+                listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
+                handler = partial(self._serve, port, owners, context)
+                nursery.start_soon(trio.serve_listeners, handler, [listener])
+
+    def _listen(self, node: str, inside_port: int, listener: socket.socket) -> PortMapping:
+        listener.bind((HOST, 0))
+        listener.listen(LISTEN_BACKLOG)
+        _host, outside_port = listener.getsockname()
+        self._ports.append(_ProxyPort(node, inside_port, outside_port, listener))
+        return PortMapping(inside=f"{HOST}:{inside_port}", outside=f"{HOST}:{outside_port}")
+
+    def _open_socket_owners(self, root_pids: RootPids) -> SocketOwners:
+        return self._resources.enter_context(closing(SocketOwners(root_pids, self._loopback)))
+
+    # Serving connections
+
+    async def _serve(
+        self, port: _ProxyPort, owners: SocketOwners, context: ProxyContext, stream: trio.SocketStream
+    ) -> None:
+        """Forward one connection until both sides have closed it, or it is reset."""
+        context.network.connected_nodes.add(port.node)
+        client = Endpoint(stream, await self._identify_client(stream, port, owners, context))
+        try:
+            upstream = self._loopback.new_socket()
+        except OSError as error:
+            context.report(port.node, f"chaosctl could not forward a connection to {port.node}: {error.strerror}.")
+            return
+
+        with upstream:
+            server = Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
+            labels = context.labeller.open(client.nodes, port.node) if context.labeller else None
+            requests = Pipe(context, client, server, labels, from_client=True)
+            responses = Pipe(context, server, client, labels, from_client=False)
+            try:
+                # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
+                await requests.handshake()
+                await server.stream.socket.connect((HOST, port.inside_port))
+                await forward(requests, responses)
+            except* OSError:
+                client.reset()
+                server.reset()
+            if labels is not None:
+                labels.close()
+
+    async def _identify_client(
+        self, client: trio.SocketStream, port: _ProxyPort, owners: SocketOwners, context: ProxyContext
+    ) -> list[str]:
+        """Return the node that has connected, or all that may have if the socket is closed already.
+
+        If the client belongs to no node, report that, and treat the connection as one from the server's node to itself.
+        """
+        try:
+            client_address = Address(*client.socket.getpeername())
+            proxy_address = Address(*client.socket.getsockname())
+            # This blocks the event loop for a few milliseconds. A thread would avoid that, but on a busy machine it
+            # takes so long that clients time out.
+            node = owners.node_of(client_address, proxy_address)
+            # The sender may be a node that is being killed. Its process lists no files any more, but its sockets stay
+            # open for a moment. After the wait they are closed, and `node_of` raises.
+            if node is None:
+                await trio.sleep(MAX_EXIT_S)
+                node = owners.node_of(client_address, proxy_address)
+        except (LookupError, OSError):  # It is closed or reset already.
+            other_nodes = [other for other in self._nodes if other != port.node]
+            return other_nodes or [port.node]
+
+        if node is None:
+            advice = "Do not start the service through a daemon, such as Docker's."
+            context.report(port.node, f"A process outside `start` reached {port.node} past all faults. {advice}")
+            return [port.node]
+        return [node]
+
+    # Finding connections that bypass the proxy
+
+    async def _watch_for_outside_connections(self, root_pids: RootPids, labeller: Labeller) -> None:
+        """Tell the labeller about connections of nodes to servers that are not part of the experiment."""
+        known_ports: set[int] = set()
+        for port in self._ports:
+            known_ports |= {port.inside_port, port.outside_port}
+
+        with (
+            closing(SocketOwners(root_pids, self._loopback)) as owners,
+            closing(OutsideConnections(self._loopback, owners, known_ports)) as connections,
+        ):
+            while True:
+                await trio.sleep(BYPASS_POLL_S)
+                for node, address in await trio.to_thread.run_sync(connections.find_new):
+                    labeller.saw_bypass(node, address)
+
+    async def _watch_for_direct_connections(self, owners: SocketOwners, report: ReportProblem) -> None:
+        """Report connections between two nodes that go to the address where the program itself listens."""
+        node_by_hex_port = {f"{port.inside_port:04X}".encode(): port.node for port in self._ports}
+        # A row of /proc/net/tcp: remote port in hex, state 01 (established), five other columns, inode. The table can
+        # have thousands of rows, so one search is much cheaper than `parse_tcp_table`.
+        row_pattern = re.compile(rb":(%b) 01 \S+ \S+ \S+ +\d+ +\d+ (\d+) " % b"|".join(node_by_hex_port))
+        previous_rows: set[tuple[bytes, bytes]] = set()
+        while True:
+            await trio.sleep(BYPASS_POLL_S)
+            table = await trio.to_thread.run_sync(self._loopback.tcp_table)
+            rows = set(row_pattern.findall(table))
+            new_rows = rows - previous_rows
+            previous_rows = rows
+
+            inodes = {int(inode) for _port, inode in new_rows}
+            node_by_inode = await trio.to_thread.run_sync(owners.nodes_by_inode, inodes)
+            for hex_port, inode in new_rows:
+                source = node_by_inode.get(int(inode))
+                dest = node_by_hex_port[hex_port]
+                if source is not None and source != dest:
+                    advice = "Let nodes tell others the address of {self}, not of {listen}."
+                    report(dest, f"{source} reached {dest} past all faults. {advice}")

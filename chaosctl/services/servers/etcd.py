@@ -1,0 +1,150 @@
+"""etcd: a key-value store on Raft. Clients use its JSON API, which needs no driver (etcd manual, "gRPC gateway").
+
+The API takes keys and values in base64. Compare-and-set and the lock are etcd transactions: one comparison, and one
+change that is applied only if the comparison holds.
+
+K. Kingsbury, "Jepsen: etcd 3.4.3" (2020): keys are linearizable, and serializable reads can be stale.
+"""
+
+import json
+from base64 import b64decode, b64encode
+from http import HTTPStatus
+from http.client import HTTPConnection
+from typing import Any, ClassVar
+
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.servers.system import Options, Refused, System
+
+CLIENT_PORT = 2379
+PEER_PORT = 2380
+
+LOCK_KEY = "lock"
+"""The lock is held while this key exists. Its value is the owner."""
+
+MAX_ERROR_BYTES = 200
+
+JsonObject = dict[str, Any]
+
+
+class EtcdOptions(Options, frozen=True):
+    """How clients use etcd."""
+
+    serializable: bool = False
+    """A node answers reads from its own copy, which may be old."""
+    lease: int = 0
+    """Seconds after which etcd takes the lock from an owner who does not renew it. 0: never."""
+
+
+class Etcd(System):
+    """A key-value store on Raft. Clients use keys, or a lock with fencing tokens."""
+
+    programs: ClassVar[dict[str, str]] = {"etcd": "etcd-server"}
+    ports = (CLIENT_PORT, PEER_PORT)
+    workloads = ("key-value", "lock")
+    failure_timeout_s = 1.0  # etcd's default election timeout.
+    Options = EtcdOptions
+    options: EtcdOptions
+    _was_leader = False
+    """Whether this member led when `term_led` was last called."""
+
+    def start(self) -> list[list[str]]:
+        """Return the command of a member. All members know each other from the start."""
+        node = self.node
+        members = ",".join(f"{name}=http://{node.address(PEER_PORT, name)}" for name in node.names)
+        flags = {
+            "name": node.name,
+            "data-dir": f"{node.folder}/etcd",
+            "listen-client-urls": f"http://{node.listen(CLIENT_PORT)}",
+            "advertise-client-urls": f"http://{node.address(CLIENT_PORT)}",
+            "listen-peer-urls": f"http://{node.listen(PEER_PORT)}",
+            "initial-advertise-peer-urls": f"http://{node.address(PEER_PORT)}",
+            "initial-cluster": members,
+            "logger": "zap",
+            "log-level": "warn",
+        }
+        return [["etcd", *(f"--{name}={value}" for name, value in flags.items())]]
+
+    def connect(self) -> HTTPConnection:
+        client = HTTPConnection(self.node.listen(CLIENT_PORT), timeout=self.timeout)
+        client.connect()
+        return client
+
+    def is_ready(self, client: HTTPConnection) -> bool:
+        """Return True once a majority of members answers. Until then the read raises, which means not ready."""
+        self._wait_for_majority(client)
+        return True
+
+    def term_led(self, client: HTTPConnection) -> int | None:
+        """Return Raft's term if this member leads."""
+        status = self._post(client, "maintenance/status")
+        if _is_leader(status) and not self._was_leader:
+            # A new leader reports the previous term until its first entry is committed. Wait for that, and ask again.
+            self._wait_for_majority(client)
+            status = self._post(client, "maintenance/status")
+        self._was_leader = _is_leader(status)
+        return int(status["raftTerm"]) if self._was_leader else None
+
+    # The workload "key-value"
+
+    def read(self, client: HTTPConnection, key: object) -> object:
+        result = self._post(client, "kv/range", key=_encode(key), serializable=self.options.serializable)
+        if "kvs" not in result:
+            return None
+        return json.loads(b64decode(result["kvs"][0]["value"]))
+
+    def write(self, client: HTTPConnection, key: object, value: object) -> None:
+        self._post(client, "kv/put", key=_encode(key), value=_encode(value))
+
+    def cas(self, client: HTTPConnection, key: object, old: object, new: object) -> None:
+        is_old = {"key": _encode(key), "target": "VALUE", "value": _encode(old)}
+        self._transact(client, is_old, {"requestPut": {"key": _encode(key), "value": _encode(new)}})
+
+    # The workload "lock"
+
+    def acquire(self, client: HTTPConnection, owner: str) -> int:
+        """Create the key of the lock, and return the revision as fencing token.
+
+        The revision is etcd's counter of all changes, so a later owner always gets a higher token.
+        """
+        # etcd reports the creation revision 0 for a key that does not exist.
+        is_free = {"key": _encode(LOCK_KEY), "target": "CREATE", "createRevision": 0}
+        put = {"key": _encode(LOCK_KEY), "value": _encode(owner)}
+        if self.options.lease:
+            put["lease"] = self._post(client, "lease/grant", TTL=self.options.lease)["ID"]
+        return self._transact(client, is_free, {"requestPut": put})
+
+    def release(self, client: HTTPConnection, owner: str) -> None:
+        """Delete the key of the lock if this owner has created it."""
+        is_owner = {"key": _encode(LOCK_KEY), "target": "VALUE", "value": _encode(owner)}
+        self._transact(client, is_owner, {"requestDeleteRange": {"key": _encode(LOCK_KEY)}})
+
+    # Requests
+
+    def _wait_for_majority(self, client: HTTPConnection) -> None:
+        """Read any key. etcd answers a linearizable read only after a majority has confirmed the leader."""
+        self._post(client, "kv/range", key=_encode(0))
+
+    def _transact(self, client: HTTPConnection, condition: JsonObject, change: JsonObject) -> int:
+        """Apply a change atomically if a condition holds, and return its revision."""
+        answer = self._post(client, "kv/txn", compare=[condition], success=[change])
+        if not answer.get("succeeded"):
+            raise Refused("the condition does not hold", ErrorCode.PRECONDITION_FAILED)
+        return int(answer["header"]["revision"])
+
+    def _post(self, client: HTTPConnection, endpoint: str, **body: object) -> JsonObject:
+        """Return the answer to a request. An error status raises, and the operation's outcome counts as unknown."""
+        client.request("POST", f"/v3/{endpoint}", json.dumps(body))
+        response = client.getresponse()
+        content = response.read()
+        if response.status != HTTPStatus.OK:
+            raise ConnectionError(f"status {response.status}: {content[:MAX_ERROR_BYTES]!r}")
+        answer: JsonObject = json.loads(content)
+        return answer
+
+
+def _is_leader(status: JsonObject) -> bool:
+    return bool(status.get("leader") == status["header"]["member_id"])
+
+
+def _encode(value: object) -> str:
+    return b64encode(json.dumps(value).encode()).decode()

@@ -1,0 +1,158 @@
+"""NATS JetStream: a stream of messages with a copy on each node, on Raft (NATS manual, "JetStream Clustering").
+
+The stream serves as a set: `add` publishes an element, and `read` replays the stream from its start. So a message that
+was acknowledged and then lost shows up as a missing element.
+
+K. Kingsbury, "Jepsen: NATS 2.12.1" (2025): a server acknowledges messages before they are on its disk.
+"""
+
+import asyncio
+import json
+from collections.abc import Coroutine
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+
+from chaosctl.services.servers.system import Options, Refused, System
+
+if TYPE_CHECKING:
+    from nats.aio.client import Client as Connection
+
+CLIENT_PORT = 4222
+PEER_PORT = 6222
+
+STREAM_NAME = "set"
+"""Also the one subject that the stream stores."""
+
+TERM_AND_VOTE_FILE = "jetstream/jetstream/$SYS/_js_/S-*/tav.idx"
+"""Raft's state for the stream, below a node's folder. It starts with the term, which the API does not reveal."""
+TERM_BYTES = 8
+
+T = TypeVar("T")
+
+
+class NatsOptions(Options, frozen=True):
+    """How servers write to their disks."""
+
+    sync_interval: str = "2m"
+    """How often a server syncs its files. `always`: before it acknowledges. To change this, you need NATS 2.10."""
+
+
+class Nats(System):
+    """A message broker with replicated streams. Clients add messages, and read all of them."""
+
+    programs: ClassVar[dict[str, str]] = {"nats-server": "nats-server"}
+    drivers: ClassVar[dict[str, str]] = {"nats": "nats-py"}
+    ports = (CLIENT_PORT, PEER_PORT)
+    workloads = ("g-set",)
+    failure_timeout_s = 4.0  # The shortest election timeout of its Raft.
+    defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
+    Options = NatsOptions
+    options: NatsOptions
+    minimum_versions: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
+    _is_first_start: bool
+    """Set by `start`: False when the node restarts after a crash."""
+
+    def start(self) -> list[list[str]]:
+        """Return the command of a server. All servers know each other from the start."""
+        node = self.node
+        routes = [f"nats://{node.address(PEER_PORT, name)}" for name in node.peers]
+        settings: dict[str, Any] = {
+            "server_name": node.name,
+            "listen": node.listen(CLIENT_PORT),
+            "jetstream": {"store_dir": f"{node.folder}/jetstream"},
+        }
+        if routes:  # A single server is no cluster.
+            addresses = {"listen": node.listen(PEER_PORT), "advertise": node.address(PEER_PORT)}
+            settings["cluster"] = {"name": "chaosctl", "routes": routes, **addresses}
+        if self.options != NatsOptions():  # Servers before 2.10 do not know this key, so omit the default.
+            settings["jetstream"]["sync_interval"] = self.options.sync_interval
+
+        config_file = Path(node.folder, "nats.conf")
+        self._is_first_start = not config_file.exists()
+        config_file.write_text(json.dumps(settings))  # NATS's configuration format is a superset of JSON.
+        return [["nats-server", "--config", str(config_file)]]
+
+    def connect(self) -> "_Client":
+        return _Client(self.node.listen(CLIENT_PORT), self.timeout)
+
+    def is_ready(self, client: "_Client") -> bool:
+        """Create the stream if needed, and return whether this replica is up to date.
+
+        On the first start, all replicas must be up to date, so that the run begins with a complete cluster. After a
+        crash only this one must be, because a fault may still keep others down.
+        """
+        replicas = len(self.node.names)
+        client.run(
+            client.jetstream.add_stream(name=STREAM_NAME, subjects=[STREAM_NAME], num_replicas=replicas, storage="file")
+        )
+        cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
+        if cluster is None:  # A single server.
+            return True
+        up_to_date = {replica.name for replica in cluster.replicas or () if replica.current}
+        up_to_date.add(cluster.leader)  # `replicas` lists only the followers.
+        required = self.node.names if self._is_first_start else [self.node.name]
+        return up_to_date.issuperset(required)
+
+    def term_led(self, client: "_Client") -> int | None:
+        """Return Raft's term if this server leads the stream."""
+        cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
+        if cluster is None:  # A single server always leads.
+            return 1
+        if cluster.leader != self.node.name:
+            return None
+        (file,) = Path(self.node.folder).glob(TERM_AND_VOTE_FILE)
+        return int.from_bytes(file.read_bytes()[:TERM_BYTES], "little")
+
+    def add(self, client: "_Client", element: int) -> None:
+        """Publish a message, and wait for the acknowledgement."""
+        client.run(client.jetstream.publish(STREAM_NAME, json.dumps(element).encode()))
+
+    def read(self, client: "_Client") -> list[int]:
+        """Return all messages, as one of the servers has them."""
+        return client.run(_read_all_messages(client.jetstream))
+
+
+class _Client:
+    """A blocking wrapper around the asyncio client, with its own event loop."""
+
+    def __init__(self, address: str, timeout: float) -> None:
+        import nats  # noqa: PLC0415 - an optional dependency.
+
+        self._runner = asyncio.Runner()
+        self._timeout = timeout
+        self._connection: Connection = self.run(
+            nats.connect(f"nats://{address}", allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore_error)
+        )
+        self.jetstream = self._connection.jetstream(timeout=timeout)
+
+    def run(self, request: Coroutine[Any, Any, T]) -> T:
+        """Run a request. Raises Refused if no server received it. Any other error closes the client."""
+        from nats.js.errors import NoStreamResponseError  # noqa: PLC0415
+
+        try:
+            return self._runner.run(asyncio.wait_for(request, self._timeout))
+        except NoStreamResponseError as error:
+            raise Refused("the stream has no leader") from error
+        except Exception:
+            self._runner.close()
+            raise
+
+
+async def _ignore_error(_error: Exception) -> None:
+    """Suppress the client's error log. The failing request raises the error anyway."""
+
+
+async def _read_all_messages(jetstream: Any) -> list[int]:
+    """Subscribe to the stream from its start, and return the elements that it had at that moment."""
+    inbox: asyncio.Queue[Any] = asyncio.Queue()
+    subscription = await jetstream.subscribe(STREAM_NAME, ordered_consumer=True, cb=inbox.put)
+    consumer = await subscription.consumer_info()
+    # The server has been sending since we subscribed. The total is what it has sent plus what it has yet to send.
+    message_count = consumer.delivered.consumer_seq + consumer.num_pending
+
+    elements = []
+    for _ in range(message_count):
+        message = await inbox.get()
+        elements.append(json.loads(message.data))
+    await subscription.unsubscribe()
+    return elements

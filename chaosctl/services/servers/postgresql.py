@@ -1,0 +1,211 @@
+"""PostgreSQL: a single server, or a primary with standbys. `sql.py` has the operations of its clients.
+
+The first node creates the data and starts as the primary. With several nodes, each server runs under the agent in
+`postgresql_failover.py`, which copies the primary's data and promotes a standby when needed. A client of any node
+connects to whichever server is the primary, through a libpq connection string ("conninfo") that lists all of them.
+
+Each promotion begins a new *timeline*, PostgreSQL's number for a branch of its history. chaosctl uses it as the
+leader's term. Other modules that start PostgreSQL reuse `initdb` and `server_command`.
+
+K. Kingsbury, "Jepsen: PostgreSQL 12.3" (2020): REPEATABLE READ is snapshot isolation, which permits write skew.
+"""
+
+import json
+import random
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, ClassVar, Literal
+from weakref import WeakKeyDictionary
+
+import msgspec
+
+from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.programs import find_program
+from chaosctl.services.linux.users import create_server_folder, initialize_data_folder, run_as
+from chaosctl.services.servers import postgresql_failover
+from chaosctl.services.servers.postgresql_failover import (
+    PRIMARY_CANDIDATES,
+    FailoverAgent,
+    ReplicationState,
+    query_state,
+)
+from chaosctl.services.servers.sql import CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
+from chaosctl.services.servers.system import Options
+
+if TYPE_CHECKING:
+    from psycopg import Connection
+
+PORT = 5432
+
+USER = "chaosctl"
+"""Clients need no password, so this user may do little else."""
+
+SETUP_STATEMENTS = (
+    f"CREATE ROLE {USER} LOGIN REPLICATION IN ROLE pg_monitor",
+    *CREATE_TABLES,
+    f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {USER}",
+)
+PG_HBA_CONF = f"host postgres,replication {USER} all trust\n"
+
+COMMON_SETTINGS = {
+    "shared_buffers": "16MB",
+    "recovery_init_sync_method": "syncfs",
+    # A killed server leaves its shared memory behind. With these two settings, its first process creates all of it as
+    # System V segments. Linux records their creator, so linux/shared_memory.py can find and remove them.
+    "dynamic_shared_memory_type": "sysv",
+    "min_dynamic_shared_memory": "8MB",
+}
+"""Settings of every PostgreSQL server that chaosctl starts."""
+
+SYSTEM_SETTINGS = {
+    "unix_socket_directories": "",
+    "max_connections": "300",
+    "deadlock_timeout": "100ms",
+    "wal_keep_size": "1GB",
+    "wal_receiver_timeout": "2s",
+    "wal_retrieve_retry_interval": "200ms",
+}
+"""Settings of PostgreSQL as the system under test. Short timeouts let it react within a short fault."""
+
+
+class PostgreSqlOptions(Options, frozen=True):
+    """Server settings, under PostgreSQL's names."""
+
+    isolation: Literal["read-committed", "repeatable-read", "serializable"] = "read-committed"
+    """Isolation level of transactions."""
+    synchronous_commit: Literal["off", "local", "remote_write", "on", "remote_apply"] = "local"
+    """What a commit waits for: `off` nothing, `local` the disk of the primary, all others also a standby."""
+    local_commits: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
+    """Share of connections that use `local` in any case."""
+    reads: Literal["primary", "every-node"] = "primary"
+    """Where transactions run that only read."""
+
+
+class PostgreSql(SqlSystem):
+    """A single server, or a primary with standbys and a failover. Clients use transactions, or a set."""
+
+    programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
+    drivers: ClassVar[dict[str, str]] = {"psycopg": "'psycopg[binary]'"}
+    ports = (PORT,)
+    failure_timeout_s = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
+    upserts: ClassVar[dict[WriteKind, str]] = {
+        "append": "INSERT INTO objects AS old VALUES (%s, %s) "
+        "ON CONFLICT (name) DO UPDATE SET content = old.content || excluded.content",
+        "w": "INSERT INTO objects VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET content = excluded.content",
+    }
+    Options = PostgreSqlOptions
+    options: PostgreSqlOptions
+    _local_readers: ClassVar["WeakKeyDictionary[Connection, Connection]"] = WeakKeyDictionary()
+    """For each client, its connection to this node for transactions that only read."""
+
+    @classmethod
+    def isolation_level(cls, options: PostgreSqlOptions) -> str:
+        """Return what the manual promises: its REPEATABLE READ is snapshot isolation (chapter 13.2.2)."""
+        return "snapshot-isolation" if options.isolation == "repeatable-read" else options.isolation
+
+    def start(self) -> list[list[str]]:
+        """Return the command of the server or, in a cluster, of the failover agent that runs it."""
+        home = Path(self.node.folder, "postgresql")
+        data_folder = home / "data"
+        create_server_folder(home, "postgres")
+        if self.node.is_first and not data_folder.exists():
+            _create_database(data_folder)
+
+        command = server_command(data_folder, self._settings())
+        if self.node.peers:
+            command = self._agent_command(command, data_folder)
+        return [[*run_as("postgres"), *command]]
+
+    def _settings(self) -> dict[str, str]:
+        host, port = self.node.listen_address(PORT)
+        # Every server gets the same list, of the nodes that can be primary. A primary is never its own standby, so its
+        # synchronous commits wait for the other candidate.
+        synchronous_standbys = self.node.names[:PRIMARY_CANDIDATES] if self.node.peers else []
+        return SYSTEM_SETTINGS | {
+            "listen_addresses": host,
+            "port": str(port),
+            "default_transaction_isolation": self.options.isolation.replace("-", " "),
+            "synchronous_standby_names": ",".join(synchronous_standbys),
+            "synchronous_commit": self.options.synchronous_commit,
+        }
+
+    def _agent_command(self, server: list[str], data_folder: Path) -> list[str]:
+        """Return the command of a failover agent that runs the command `server`."""
+        agent = FailoverAgent(
+            name=self.node.name,
+            conninfos={name: _conninfo(self.node.route_to(PORT, name)) for name in self.node.names},
+            primary_conninfo=self._primary_conninfo(),
+            data_folder=str(data_folder),
+            server_command=server,
+            program_folder=str(Path(find_program("initdb")).resolve().parent),
+        )
+        # -P keeps the script's folder off the import path, so that the files there cannot shadow other modules.
+        return [sys.executable, "-P", postgresql_failover.__file__, json.dumps(agent._asdict())]
+
+    def _primary_conninfo(self) -> str:
+        """Return a connection string that searches for the primary, starting at this node."""
+        own_index = self.node.names.index(self.node.name)
+        names = self.node.names[own_index:] + self.node.names[:own_index]
+        addresses = [self.node.route_to(PORT, name) for name in names]
+        return f"{_conninfo(*addresses)} target_session_attrs=read-write"
+
+    def connect(self) -> "Connection":
+        """Return a connection to the primary, wherever it is."""
+        import psycopg  # noqa: PLC0415 - an optional dependency.
+
+        client = psycopg.connect(self._primary_conninfo())
+        if random.random() < self.options.local_commits:
+            client.execute("SET synchronous_commit = local")
+            client.commit()
+        if self.options.reads == "every-node":
+            self._local_readers[client] = psycopg.connect(_conninfo(self.node.listen(PORT)))
+        return client
+
+    def txn(self, client: "Connection", micro_operations: list[MicroOperation]) -> list[MicroOperation]:
+        """Run a transaction. With `reads = "every-node"`, a read-only one runs on the local server."""
+        is_read_only = all(kind == "r" for kind, _key, _value in micro_operations)
+        if is_read_only:
+            client = self._local_readers.get(client, client)
+        return super().txn(client, micro_operations)
+
+    def is_ready(self, client: "Connection") -> bool:  # noqa: ARG002 - `client` may lead to another node.
+        """Return whether this node is the primary or follows it."""
+        return self._local_state().timeline > 0  # A standby without a primary reports 0.
+
+    def term_led(self, client: "Connection") -> int | None:  # noqa: ARG002 - as above.
+        """Return the timeline of this node if it is a primary."""
+        state = self._local_state()
+        return state.timeline if state.is_primary else None
+
+    def _local_state(self) -> ReplicationState:
+        return query_state(_conninfo(self.node.listen(PORT)))
+
+
+def initdb(data: Path) -> None:
+    """Create a data directory. WAL segments of 1 MB keep it small."""
+    flags = ["--auth=peer", "--username=postgres", "--no-locale", "--encoding=UTF8", "--wal-segsize=1", "--no-sync"]
+    initialize_data_folder(data, "postgres", [find_program("initdb"), *flags, "-D", str(data)])
+
+
+def server_command(data: Path, settings: dict[str, str]) -> list[str]:
+    """Return the command that starts a server with these settings."""
+    command = [find_program("postgres"), "-D", str(data)]
+    for name, value in (COMMON_SETTINGS | settings).items():
+        command += ["-c", f"{name}={value}"]
+    return command
+
+
+def _create_database(data: Path) -> None:
+    """Create the data directory of the first primary, with the clients' user and tables."""
+    initdb(data)
+    single_user = [find_program("postgres"), "--single", "-D", str(data), "postgres"]
+    initialize_data_folder(data.parent, "postgres", single_user, "\n".join(SETUP_STATEMENTS))
+    (data / "pg_hba.conf").write_text(PG_HBA_CONF)
+
+
+def _conninfo(*addresses: str) -> str:
+    """Return a connection string that tries these addresses in order."""
+    servers = [split_address(address) for address in addresses]
+    hosts = ",".join(server.host for server in servers)
+    ports = ",".join(str(server.port) for server in servers)
+    return f"host={hosts} port={ports} user={USER} dbname=postgres connect_timeout=2"

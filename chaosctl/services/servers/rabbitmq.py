@@ -1,0 +1,179 @@
+"""RabbitMQ: one queue with a copy on each node (RabbitMQ manual, "Classic Queue Mirroring", "Quorum Queues").
+
+An enqueue succeeds when the broker has confirmed its message, and a dequeue takes one without an acknowledgement. The
+nodes find each other through Erlang's port mapper at a fixed port, so each needs a network of its own.
+
+K. Kingsbury, "Jepsen: RabbitMQ" (2014): a mirrored queue loses confirmed messages when a partition heals.
+"""
+
+import json
+import socket
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
+
+from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.programs import find_program
+from chaosctl.services.servers.system import VERSION_PATTERN, Options, System
+
+if TYPE_CHECKING:
+    from amqp import Channel
+
+CLIENT_PORT = 5672
+PEER_PORT = 25672
+EPMD_PORT = 4369
+"""Erlang's port mapper, which tells other nodes where this one listens."""
+
+PERSISTENT = 2
+"""The delivery mode of a message that the broker writes to its disk."""
+
+NO_PLUGINS = "[]."
+"""The content of the file that lists the enabled plugins: an empty Erlang list."""
+
+QUEUE_NAME = "queue"
+
+NET_TICK_S = 8
+"""Erlang's net_ticktime. A node counts as down after 75 % to 125 % of this time without traffic."""
+
+ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie chaosctl"
+"""One scheduler thread (+S), the tick time, and the shared secret ("cookie") with which nodes admit each other."""
+
+
+class RabbitMqOptions(Options, frozen=True):
+    """The queue type and the partition handling."""
+
+    queue: Literal["mirrored", "quorum"] = "mirrored"
+    """A classic queue with mirrors, or one that needs a majority of nodes. RabbitMQ 4 has no mirrors."""
+    partition_handling: Literal["ignore", "autoheal", "pause_minority"] = "ignore"
+    """What nodes do about a partition. `ignore`: nothing, until somebody restarts one side. `autoheal`: the side with
+    fewer clients restarts after the partition. `pause_minority`: the smaller side stops as soon as it notices the
+    partition. A mirrored queue loses the messages that this side has confirmed: few with `pause_minority`, otherwise
+    all. A quorum queue loses none."""
+
+
+class RabbitMq(System):
+    """A message broker. Clients use a queue with confirms."""
+
+    programs: ClassVar[dict[str, str]] = {"rabbitmq-server": "rabbitmq-server", "erl": "rabbitmq-server"}
+    drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
+    ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
+    workloads = ("queue",)
+    failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
+    defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
+    Options = RabbitMqOptions
+    options: RabbitMqOptions
+    _is_first_start: bool
+    """Set by `start`: False when the node restarts after a crash."""
+
+    def start(self) -> list[list[str]]:
+        """Return the command of a node. The nodes form a cluster at their first start."""
+        folder = Path(self.node.folder)
+        self._is_first_start = not (folder / "rabbitmq.conf").exists()
+        if self._is_first_start:
+            (folder / "plugins").write_text(NO_PLUGINS)
+            (folder / "definitions.json").write_text(json.dumps(_definitions()))
+            (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines()) + "\n")
+        variables = folder_variables(folder) | {
+            "RABBITMQ_NODENAME": self._erlang_name(self.node.name),
+            "RABBITMQ_USE_LONGNAME": "true",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
+        }
+        assignments = [f"{name}={value}" for name, value in variables.items()]
+        return [["env", *assignments, str(server_program())]]
+
+    def _config_lines(self) -> list[str]:
+        lines = [
+            f"listeners.tcp.1 = {self.node.listen(CLIENT_PORT)}",
+            "loopback_users = none",
+            "log.console.level = warning",
+            f"load_definitions = {self.node.folder}/definitions.json",
+            f"cluster_partition_handling = {self.options.partition_handling}",
+            "cluster_formation.peer_discovery_backend = classic_config",
+        ]
+        for number, name in enumerate(self.node.names, start=1):
+            lines.append(f"cluster_formation.classic_config.nodes.{number} = {self._erlang_name(name)}")
+        return lines
+
+    def _erlang_name(self, node: str) -> str:
+        host = split_address(self.node.address(PEER_PORT, node)).host
+        return f"rabbit@{host}"
+
+    def connect(self) -> "Channel":
+        """Return a channel on which this node confirms messages."""
+        from amqp import Connection  # noqa: PLC0415 - an optional dependency.
+
+        connection = Connection(
+            self.node.listen(CLIENT_PORT),
+            connect_timeout=self.timeout,
+            read_timeout=self.timeout,
+            write_timeout=self.timeout,
+            confirm_publish=True,
+        )
+        connection.connect()
+        return connection.channel()
+
+    def is_ready(self, client: "Channel") -> bool:
+        """Check that the queue exists. On first start, the first node declares it once all nodes listen."""
+        if self._is_first_start and self.node.is_first:
+            self._create_queue(client)
+        client.queue_declare(QUEUE_NAME, passive=True)  # Raises if there is no such queue.
+        return True
+
+    def _create_queue(self, client: "Channel") -> None:
+        """Declare the queue. Raises OSError until all nodes listen: a node that joins later would get no copy."""
+        for name in self.node.names:
+            socket.create_connection(split_address(self.node.address(CLIENT_PORT, name)), self.timeout).close()
+        arguments = {"x-queue-type": "quorum"} if self.options.queue == "quorum" else {}
+        client.queue_declare(QUEUE_NAME, durable=True, auto_delete=False, arguments=arguments)
+
+    def enqueue(self, client: "Channel", value: object) -> None:
+        """Publish a message, and wait until the queue has confirmed it."""
+        from amqp import Message  # noqa: PLC0415
+
+        message = Message(json.dumps(value), delivery_mode=PERSISTENT)
+        # Without `mandatory`, RabbitMQ also confirms messages that reach no queue.
+        client.basic_publish_confirm(message, routing_key=QUEUE_NAME, mandatory=True, confirm_timeout=self.timeout)
+
+    def dequeue(self, client: "Channel") -> object:
+        """Return the next message; None if there is none."""
+        message = client.basic_get(QUEUE_NAME, no_ack=True)
+        return None if message is None else json.loads(message.body)
+
+    @classmethod
+    def version(cls) -> str:
+        """Read the version from the installation path, because running the program would start a server."""
+        match = VERSION_PATTERN.search(str(server_program()))
+        return match[0] if match else ""
+
+
+def folder_variables(folder: Path) -> dict[str, str]:
+    """Return the environment variables that keep all files of a server in one folder."""
+    return {
+        "HOME": str(folder),
+        "RABBITMQ_CONF_ENV_FILE": "/dev/null",
+        "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "plugins"),
+        "RABBITMQ_MNESIA_BASE": str(folder / "mnesia"),
+        "RABBITMQ_LOG_BASE": str(folder),
+        "RABBITMQ_LOGS": "-",
+    }
+
+
+def server_program() -> Path:
+    """Return the path of the script that really starts the server.
+
+    On Debian, the command is a link to a wrapper that switches to the user rabbitmq. The real script is in the
+    wrapper's folder.
+    """
+    return (Path(find_program("rabbitmq-server")).resolve().parent / "rabbitmq-server").resolve()
+
+
+def _definitions() -> dict[str, Any]:
+    """Return the definitions file: the clients' user, and a policy that mirrors every queue to all nodes."""
+    vhost = {"vhost": "/"}
+    mirrored = {"ha-mode": "all", "ha-sync-mode": "automatic"}
+    return {
+        "vhosts": [{"name": "/"}],
+        "users": [{"name": "guest", "password": "guest", "tags": ""}],
+        "permissions": [vhost | {"user": "guest", "configure": ".*", "write": ".*", "read": ".*"}],
+        "policies": [vhost | {"name": "mirrored", "pattern": "", "apply-to": "queues", "definition": mirrored}],
+    }

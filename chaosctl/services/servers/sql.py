@@ -1,0 +1,107 @@
+"""The client operations that PostgreSQL, MariaDB and Galera share, on top of Python's DB-API (PEP 249).
+
+A transaction is a list of micro-operations `[kind, key, value]`, where the kind is "r", "w" or "append". The answer
+repeats them, with the value of each read filled in:
+
+    request: [["append", 7, 2], ["r", 7, None]]
+    answer:  [["append", 7, 2], ["r", 7, [1, 2]]]
+
+List-append is the default workload. A list reveals the order of its writes, so the checks can detect the most anomalies
+(K. Kingsbury, P. Alvaro, "Elle", VLDB 2020).
+"""
+
+from collections.abc import Callable
+from typing import Any, ClassVar, Literal, TypeVar
+
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.servers.system import Refused, System
+
+T = TypeVar("T")
+
+# The DB-API is a convention, and has no types of its own.
+DbConnection = Any
+Cursor = Any
+
+WriteKind = Literal["append", "w"]
+MicroOperation = list[Any]
+
+CREATE_TABLES = (
+    "CREATE TABLE objects (name int PRIMARY KEY, content text NOT NULL)",
+    "CREATE TABLE elements (element int PRIMARY KEY)",
+)
+
+
+class SqlSystem(System):
+    """A server with transactions. The table `objects` holds lists or registers, and `elements` holds a set."""
+
+    workloads: ClassVar[tuple[str, ...]] = ("txn-list-append", "txn-rw-register", "g-set")
+    upserts: ClassVar[dict[WriteKind, str]]
+    """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
+
+    def txn(self, client: DbConnection, micro_operations: list[MicroOperation]) -> list[MicroOperation]:
+        """Run micro-operations in one transaction, and return them with the reads filled in."""
+
+        def run_all(cursor: Cursor) -> list[MicroOperation]:
+            results = []
+            for kind, key, value in micro_operations:
+                if kind == "r":
+                    results.append([kind, key, _read_object(cursor, key)])
+                else:
+                    self._write_object(cursor, kind, key, value)
+                    results.append([kind, key, value])
+            return results
+
+        return self._transact(client, run_all)
+
+    def add(self, client: DbConnection, element: int) -> None:
+        """Add an element to the set."""
+        self._transact(client, lambda cursor: cursor.execute("INSERT INTO elements VALUES (%s)", (element,)))
+
+    def read(self, client: DbConnection) -> list[int]:
+        """Return all elements of the set."""
+        return self._transact(client, _read_elements)
+
+    def _write_object(self, cursor: Cursor, kind: WriteKind, key: int, value: int) -> None:
+        """Append to a list, which is stored as ",1,2", or overwrite a register, which is stored as "2"."""
+        content = f",{value}" if kind == "append" else f"{value}"
+        cursor.execute(self.upserts[kind], (key, content))
+
+    def _transact(self, client: DbConnection, work: Callable[[Cursor], T]) -> T:
+        """Call `work` with a cursor and commit. Raises Refused if the transaction certainly did not commit.
+
+        After an error, a rollback shows whether the connection still works. If it does, the server itself has rejected
+        the transaction. If it broke before COMMIT was sent, the server rolls back on its own. If it broke during
+        COMMIT, nobody knows the outcome, and the driver's error is raised.
+        """
+        is_committing = False
+        try:
+            with client.cursor() as cursor:
+                answer = work(cursor)
+            is_committing = True
+            client.commit()
+        except client.Error as error:
+            try:
+                client.rollback()
+            except client.Error:  # The connection is broken.
+                if is_committing:
+                    raise
+                raise Refused(str(error), is_broken=True) from error
+            raise Refused(str(error), ErrorCode.TXN_CONFLICT) from error
+        return answer
+
+
+def _read_object(cursor: Cursor, key: int) -> list[int] | int | None:
+    """Return a list or the value of a register, or None if nothing was written to the key."""
+    cursor.execute("SELECT content FROM objects WHERE name = %s", (key,))
+    row = cursor.fetchone()
+    if not row:
+        return None
+    (content,) = row
+    if "," in content:
+        return [int(item) for item in content.split(",")[1:]]  # A list is stored as ",1,2".
+    return int(content) if content else None
+
+
+def _read_elements(cursor: Cursor) -> list[int]:
+    cursor.execute("SELECT element FROM elements")
+    return [element for (element,) in cursor.fetchall()]

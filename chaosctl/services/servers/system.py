@@ -1,0 +1,285 @@
+"""The base class that tells chaosctl how to start and use a server.
+
+    class Etcd(System):
+        def start(self): ...                  # the commands that start one node
+        def connect(self): ...                # a client of this node
+        def read(self, client, key): ...      # one method per operation of a workload
+
+Each node has an *adapter*, a process of chaosctl that holds one instance of the class. It runs the commands from
+`start`, calls `setup` (first start only), and polls `is_ready`. Then it calls one method for each operation of a
+client, and asks `term_led` whether the node is the leader.
+
+An operation can end in three ways:
+
+- It returns: it has succeeded.
+- It raises Refused: it has certainly changed nothing, such as a compare-and-set that finds another value.
+- It raises anything else: it is *indeterminate*, so the checks allow that it took effect or that it did not. The next
+  operation gets a new client.
+
+`load_system` finds the class of a built-in system, or loads one from the user's file.
+"""
+
+import importlib
+import re
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, ClassVar
+
+import msgspec
+
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.linux.ports import Address, split_address
+from chaosctl.services.linux.programs import find_program, parse_version
+from chaosctl.services.servers import SYSTEMS
+from chaosctl.support.errors import BadInput
+from chaosctl.support.registry import load, load_user_object
+from chaosctl.support.user_code import activate_file, is_user_file
+
+DEFAULT_FAILURE_TIMEOUT_S = 0.05
+"""Assumed for programs whose timeouts are unknown. Few use shorter ones."""
+
+LEADER_EVENTS = ("became_leader", "stepped_down")
+"""The events that chaosctl records for a system that implements `term_led`."""
+
+READ_ONLY_OPERATIONS = ("read", "audit")
+"""Operations that change nothing, so they are never indeterminate."""
+
+VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acquire": "token", "txn": "txn"}
+"""Operations that return a value, with its field in the answer to the client."""
+
+VERSION_PATTERN = re.compile(r"\d+\.[\w.+-]+")
+VERSION_TIMEOUT_S = 10
+
+
+class Refused(Exception):
+    """The operation was certainly not done. With `is_broken`, the client is not used again.
+
+    The default `code` counts as an outage. A healthy server that says no, as for a held lock, is PRECONDITION_FAILED.
+    """
+
+    def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False) -> None:
+        super().__init__(text)
+        self.code = ErrorCode.TEMPORARILY_UNAVAILABLE if code is None else code
+        self.is_broken = is_broken
+        self.has_default_code = code is None  # If so, the adapter may remind the author to choose a code.
+
+
+class Indeterminate(Exception):
+    """The operation may have been done, or may still be done."""
+
+
+class ServerNode(msgspec.Struct, frozen=True):
+    """One node of a system. Ports are identified by the server's default numbers, and mapped to free ports."""
+
+    name: str
+    names: list[str]
+    """All nodes, in the same order everywhere."""
+    folder: str
+    """The data directory, which survives crashes."""
+    listening: dict[int, str]
+    """For each port, the "host:port" where this node listens."""
+    addresses: dict[str, dict[int, str]]
+    """For each node and port, the "host:port" through which others reach it, and where faults apply."""
+    password: str = ""
+    """Random, the same on all nodes, and masked in results."""
+
+    @property
+    def peers(self) -> list[str]:
+        """The names of all other nodes."""
+        return [name for name in self.names if name != self.name]
+
+    @property
+    def is_first(self) -> bool:
+        """Whether this is the first of `names`, which usually creates the cluster."""
+        return self.name == self.names[0]
+
+    def number_of(self, node: str) -> int:
+        """Return the position of a node in `names`, counted from 1."""
+        return self.names.index(node) + 1
+
+    def listen(self, port: int) -> str:
+        """Return address and port where this node listens, such as `127.0.0.1:14001`."""
+        return self.listening[port]
+
+    def listen_address(self, port: int) -> Address:
+        """Return the same as `listen`, as a host and a port number."""
+        return split_address(self.listening[port])
+
+    def address(self, port: int, node: str | None = None) -> str:
+        """Return where other nodes reach a node, by default this one. It differs from where the node listens."""
+        return self.addresses[node or self.name][port]
+
+    def route_to(self, port: int, node: str) -> str:
+        """Return where this node reaches a node: itself directly, and any other through the faults."""
+        return self.listen(port) if node == self.name else self.address(port, node)
+
+
+class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
+    """The options of a system, in `[system.service.options]`."""
+
+
+class System:
+    """A server that chaosctl can start. `timeout` is how long a client waits for an answer, in seconds."""
+
+    programs: ClassVar[dict[str, str]] = {}
+    """Required programs, each with its Debian package. The first one provides the version."""
+    version_argument: ClassVar[str] = "--version"
+    """The argument that makes the first program print its version."""
+    drivers: ClassVar[dict[str, str]] = {}
+    """Required Python modules, each with its pip requirement."""
+    ports: ClassVar[tuple[int, ...]]
+    """Ports where a node listens."""
+    workloads: ClassVar[tuple[str, ...]] = ()
+    """Supported workloads. The first is the default."""
+    is_cluster: ClassVar[bool] = True
+    """Whether several nodes work together. If not, there can be only one."""
+    failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
+    """The shortest silence after which nodes consider a peer down.
+
+    If the machine itself stalls for longer, nodes may react as they would to a fault, which can affect the verdict.
+    """
+    is_private: ClassVar[bool] = True
+    """Whether the nodes get a network of their own. Other users cannot reach it, and it reaches nothing else."""
+    defaults: ClassVar[dict[str, str]] = {}
+    """Defaults for `start_timeout` and `network` in `[system.service]`."""
+    Options: ClassVar[type[Options]] = Options
+    """The keys of `[system.service.options]`."""
+    minimum_versions: ClassVar[dict[str, str]] = {}
+    """Options that older servers lack, each with the first version that has it."""
+    max_clients: ClassVar[int] = 64
+    """Operations under way at one node; more wait. PostgreSQL accepts only 100 connections."""
+    environment: Mapping[str, str] = {}
+    """More environment variables of the programs."""
+    working_folder: str | None = None
+    """Where the programs start. Default: the node's data folder."""
+
+    def __init__(self, node: ServerNode, options: Any, timeout: float) -> None:
+        self.node = node
+        self.options = options  # An instance of `Options`. Subclasses narrow its type.
+        self.timeout = timeout
+
+    # What a subclass implements, beside one method for each operation.
+
+    def start(self) -> Sequence[Sequence[str]]:
+        """Return the commands that start this node, also after a crash. Each must stay in the foreground."""
+        raise NotImplementedError
+
+    def connect(self) -> Any:
+        """Return a client of this node, for one operation at a time. It must never repeat a request by itself.
+
+        A hidden retry could apply one operation twice, and the checks would blame the server for that.
+        """
+        raise NotImplementedError
+
+    def setup(self, client: Any) -> None:
+        """Form the cluster. Called on each node after its first start, and again as long as it raises an exception."""
+
+    def is_ready(self, client: Any) -> bool:  # noqa: ARG002 - where a client can connect, most systems are ready.
+        """Return whether the node can serve."""
+        return True
+
+    def term_led(self, client: Any) -> int | None:
+        """Return the term in which this node leads; None if it does not. Later leaders have higher terms."""
+        raise NotImplementedError
+
+    # How the adapter finds and interprets operations. Only HTTP services override these.
+
+    def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
+        """Return the method that does a client's request, and its arguments after the client."""
+        method = getattr(self, operation["type"], None)
+        if method is None:
+            raise Refused(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
+        # The fields are passed by position: {"type": "write", "key": 1, "value": 2} calls `write(client, 1, 2)`.
+        arguments = [value for name, value in operation.items() if name not in ("type", "msg_id")]
+        return method, arguments
+
+    def value_field(self, operation: str) -> str | None:
+        """Return the field of the answer that holds an operation's value, or None if it has no value."""
+        return VALUE_FIELDS.get(operation)
+
+    def is_read_only(self, operation: str) -> bool:
+        """Return whether an operation changes nothing, so that it may count as failed if its result is unknown."""
+        return operation in READ_ONLY_OPERATIONS
+
+    def query(self, client: Any, source: Any, answer: str) -> list[Any]:
+        """Return the values of a query in `[expect]`. Only the services of an application implement this."""
+        raise NotImplementedError
+
+    # What chaosctl asks before a run.
+
+    @classmethod
+    def has_leader(cls) -> bool:
+        """Return whether the class implements `term_led`."""
+        return cls.term_led is not System.term_led
+
+    @classmethod
+    def isolation_level(cls, options: Any) -> str:  # noqa: ARG003 - only some have transactions.
+        """Return the name of the isolation check that these options promise to pass, or "" if unknown."""
+        return ""
+
+    @classmethod
+    def install_command(cls) -> str | None:
+        """Return the shell command that installs the missing programs and drivers, or None if nothing is missing."""
+        packages = [package for program, package in cls.programs.items() if not find_program(program)]
+        requirements = [requirement for module, requirement in cls.drivers.items() if not _can_import(module)]
+        commands = []
+        if packages:
+            commands.append("apt-get install " + " ".join(dict.fromkeys(packages)))
+        if requirements:
+            commands.append("pip install " + " ".join(dict.fromkeys(requirements)))
+        return " && ".join(commands) if commands else None
+
+    @classmethod
+    def why_too_old_for(cls, options: Mapping[str, object]) -> str | None:
+        """Return why the installed server does not support these options, or None if it does."""
+        for option, minimum in cls.minimum_versions.items():
+            if not options.get(option):
+                continue
+            installed = cls.version()
+            if installed and parse_version(installed) < parse_version(minimum):
+                server, *_ = cls.programs
+                return f"{option}: needs {server} {minimum} or newer, but {installed} is installed."
+        return None
+
+    @classmethod
+    def version(cls) -> str:
+        """Return the version of the installed server, or "" if unknown."""
+        if not cls.programs:
+            return ""
+        server, *_ = cls.programs
+        command = [find_program(server), cls.version_argument]
+        try:
+            result = subprocess.run(
+                command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=VERSION_TIMEOUT_S
+            )
+        except (OSError, subprocess.TimeoutExpired):
+            return ""
+        match = VERSION_PATTERN.search(result.stdout.decode(errors="replace"))
+        return match[0] if match else ""
+
+
+def load_system(kind: str) -> type[System]:
+    """Return a built-in system, or load the user's from a Python file. Raises BadInput if that file is invalid."""
+    if not is_user_file(kind):
+        built_in: type[System] = load(SYSTEMS[kind])
+        return built_in
+
+    activate_file(kind)
+    system: type[System] = load_user_object(kind, "class that derives from System", _is_system)
+    for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
+        declared = getattr(system, name, None)
+        if not declared or not isinstance(declared, tuple):
+            raise BadInput(f"{kind}: {system.__name__} needs `{name}`, a tuple such as {example}.")
+    return system
+
+
+def _is_system(value: object) -> bool:
+    return isinstance(value, type) and issubclass(value, System)
+
+
+def _can_import(module: str) -> bool:
+    try:
+        importlib.import_module(module)
+    except ImportError:  # Includes an installed module that lacks a shared library.
+        return False
+    return True

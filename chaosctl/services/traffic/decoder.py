@@ -1,0 +1,67 @@
+r"""Turns the bytes of one connection into labelled frames, without I/O and without changing a byte.
+
+The runner creates a `Decoder` for each connection through the TCP proxy, and feeds it both directions:
+
+    decoder = Decoder("redis")
+    decoder.feed(b"GET user:17\r\n", from_client=True)  # One frame: "GET user:*"
+    decoder.feed(b"$-1\r\n", from_client=False)         # One frame: "empty answer to GET user:*"
+
+A *frame* is one message with its place in the bytes. Its *label* says what the message does, without the values that
+differ between requests. Faults can aim at a label. Traffic that we cannot read, such as TLS, gets no frames.
+"""
+
+from functools import partial
+
+from chaosctl.services.traffic.amqp import AmqpParser
+from chaosctl.services.traffic.frame import Frame
+from chaosctl.services.traffic.http import HttpParser
+from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.mariadb import MariaDbParser
+from chaosctl.services.traffic.postgresql import PostgreSqlParser
+from chaosctl.services.traffic.redis import RedisParser
+from chaosctl.services.traffic.stream import ByteStream, Parser, Parsing, Unreadable
+
+PARSERS: dict[str, type[Parser]] = {
+    "postgresql": PostgreSqlParser,
+    "mariadb": MariaDbParser,
+    "redis": RedisParser,
+    "rabbitmq": AmqpParser,
+}
+
+TLS_HANDSHAKE = b"\x16"
+"""The first byte of a TLS connection."""
+
+
+class Decoder:
+    """Labels the messages of one connection. `kind` is the server's, such as "postgresql"; any other means HTTP."""
+
+    def __init__(self, kind: str | None, ids: FollowedIds | None = None) -> None:
+        self.unreadable: str | None = None
+        """Why no more frames will come, such as "TLS". It is set once."""
+        parser = PARSERS[kind]() if kind in PARSERS else HttpParser()
+        ids = ids or FollowedIds()
+        self._client_stream = ByteStream(ids, partial(_read_client, parser))
+        self._server_stream = ByteStream(ids, parser.read_server)
+
+    def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
+        """Return the messages that end in these bytes, in order. Call it before you pass them on. It never raises."""
+        if self.unreadable:
+            return []
+        stream = self._client_stream if from_client else self._server_stream
+        try:
+            stream.feed(bytes(data))
+        except Unreadable as error:
+            self.unreadable = str(error)
+        except (ValueError, IndexError):  # A field is missing or no number. The error's text could quote a secret.
+            self.unreadable = "a malformed message"
+        return stream.frames
+
+
+def _read_client(parser: Parser, stream: ByteStream) -> Parsing[None]:
+    """Run the parser on the client's bytes, unless they begin with a TLS handshake."""
+    # A MariaDB client begins with a length, which may equal TLS_HANDSHAKE by chance. That protocol turns to TLS only
+    # during its login, and its parser notices that.
+    first_byte = yield from stream.peek()
+    if first_byte == TLS_HANDSHAKE and not isinstance(parser, MariaDbParser):
+        raise Unreadable("TLS")
+    yield from parser.read_client(stream)

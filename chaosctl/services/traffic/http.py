@@ -1,0 +1,123 @@
+"""Labels for HTTP/1.0 and 1.1. A *label* is the name by which a fault can aim at a message.
+
+A request's label is its method and its path, with `*` for the parts that vary: `POST /orders/*/pay`. Responses come in
+the order of the requests, and each is named after its request: `answer to POST /orders/*/pay`.
+
+h11 does the parsing. An `h11.Connection` expects to be the client or the server, and to finish one response before the
+next request. We only listen, and a client may send several requests without waiting. So each message gets a new
+`h11.Connection`, in the role of its receiver.
+"""
+
+import re
+from collections import deque
+from http import HTTPStatus
+from itertools import count
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+import h11
+
+from chaosctl.services.traffic.labels import AnswerKind, Meaning, mask_name
+from chaosctl.services.traffic.stream import MAX_KEPT_BYTES, ByteStream, Parsing, Unreadable, check_table_size
+
+SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+"""Requests with any other method may change something."""
+
+_FIRST_LINE = re.compile(rb"[A-Z-]{1,20} \S+ HTTP/1\.[01]|HTTP/1\.[01] ")
+
+
+class Request(NamedTuple):
+    """A request that awaits its response. The method decides whether that has a body."""
+
+    method: str
+    meaning: Meaning
+
+
+class HttpParser:
+    """The parser of one connection."""
+
+    def __init__(self) -> None:
+        self._unanswered: deque[Request] = deque()
+
+    def read_client(self, stream: ByteStream) -> Parsing[None]:
+        for exchange in count(1):
+            connection = h11.Connection(h11.SERVER)
+            head = yield from _read_head(stream, connection)
+            assert isinstance(head, h11.Request), "h11 gives a server nothing else first"
+            method = head.method.decode()
+            if method == "CONNECT":
+                raise Unreadable("a tunnel through HTTP")
+
+            path = mask_name(urlsplit(head.target).path)
+            meaning = Meaning(f"{method} {path}", exchange, commits=method not in SAFE_METHODS)
+            self._unanswered.append(Request(method, meaning))  # Before the body: a server need not wait for it.
+            check_table_size(self._unanswered, "unanswered requests")
+            yield from _read_body(stream, connection)
+            stream.end_message(meaning)
+
+    def read_server(self, stream: ByteStream) -> Parsing[None]:
+        while True:
+            yield from stream.peek()
+            # A server may send 408 unasked, before it closes an idle connection.
+            request = self._unanswered.popleft() if self._unanswered else Request("GET", Meaning())
+
+            # h11 reads a response only after it has sent a request.
+            connection = h11.Connection(h11.CLIENT)
+            connection.send(h11.Request(method=request.method, target="/", headers=[("Host", "server")]))
+            head = yield from _read_head(stream, connection)
+            while not isinstance(head, h11.Response):  # Such as 100 Continue.
+                stream.end_message()
+                head = yield from _read_head(stream, connection)
+
+            is_error = head.status_code >= HTTPStatus.BAD_REQUEST
+            answer = request.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK)
+            has_known_end = any(name in (b"content-length", b"transfer-encoding") for name, _ in head.headers)
+            if has_known_end:
+                yield from _read_body(stream, connection)
+                stream.end_message(answer)
+            else:
+                # Such a body may end only when the connection closes. By then the proxy has forwarded all of it, and no
+                # fault could hit it. So the message counts as complete after its headers.
+                stream.end_message(answer)
+                yield from _read_body(stream, connection)
+
+
+def _read_head(stream: ByteStream, connection: h11.Connection) -> Parsing[object]:
+    """Read the first line and the headers, and return h11's event for them."""
+    # Check the first line here: h11 would wait for an empty line, which another protocol may never send.
+    first_byte = yield from stream.peek()
+    if not first_byte.isupper():
+        raise Unreadable("unknown protocol")
+    line = yield from stream.read_line()
+    if not _FIRST_LINE.match(line):
+        raise Unreadable("HTTP/2" if line.startswith(b"PRI * HTTP/2") else "unknown protocol")
+    if line.startswith(b"HTTP/1.1 101"):
+        raise Unreadable("an upgrade from HTTP, such as WebSocket")
+
+    head = bytearray(line)
+    while line not in (b"\r\n", b"\n"):
+        line = yield from stream.read_line()
+        head += line
+        if len(head) > MAX_KEPT_BYTES:
+            raise Unreadable(f"more than {MAX_KEPT_BYTES:,} bytes of headers")
+    connection.receive_data(bytes(head))
+    return _next_event(connection)
+
+
+def _read_body(stream: ByteStream, connection: h11.Connection) -> Parsing[None]:
+    """Read to the end of the body, and leave the next message unread."""
+    event = _next_event(connection)
+    while not isinstance(event, h11.EndOfMessage):
+        if event is h11.NEED_DATA:
+            data = yield from stream.read_some()
+            connection.receive_data(data)
+        event = _next_event(connection)
+    next_message, _ = connection.trailing_data
+    stream.unread(len(next_message))
+
+
+def _next_event(connection: h11.Connection) -> object:
+    try:
+        return connection.next_event()
+    except h11.RemoteProtocolError as error:
+        raise ValueError("no valid HTTP") from error

@@ -1,0 +1,208 @@
+"""Labels for SQL statements: the verb and the table, such as `INSERT orders` for `insert into shop.orders values (7)`.
+
+This scans and does not parse. It runs on every query that passes the proxy, and must accept any dialect and text that
+was cut off. Literals and comments are removed first, so that no value can reach a label.
+
+Below, `tokens` are the names, keywords, brackets and commas of a statement as written, and `words` are the same in
+upper case. If in doubt, a statement counts as one that may write.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+from itertools import chain
+from typing import NamedTuple
+
+from chaosctl.services.traffic.labels import MAX_NAME_LENGTH, LabelList
+
+# ruff: noqa: SIM905 - a list of words would take a line for each.
+
+# A dialect is a pattern for what must be removed: comments and literals. It also matches quoted names, which are kept,
+# because a quote inside a name must not start a literal. Each alternative accepts text that was cut off.
+POSTGRESQL = re.compile(
+    r"""
+      (?P<name>"[^"]*")
+    | --[^\n]*                                      # A line comment.
+    | /\*.*?(?:\*/|\Z)                              # A block comment.
+    | \b[0-9]+\b                                    # A number.
+    | \b[eE]'(?:[^'\\]+|\\.|'')*'?                  # A string with backslash escapes.
+    | '[^']*'?                                      # A plain string.
+    | (?<!\w)(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)     # A string between dollar signs.
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+MARIADB = re.compile(
+    r"""
+      (?P<name>`[^`]*`)
+    | (?:--(?=\s)|\#)[^\n]*                         # A line comment.
+    | /\*.*?(?:\*/|\Z)                              # A block comment.
+    | \b[0-9]+\b                                    # A number.
+    | '(?:[^'\\]+|\\.)*'?                           # A string in single quotes.
+    | "(?:[^"\\]+|\\.)*"?                           # A string in double quotes.
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+
+MAX_CACHED_LENGTH = 8192
+"""Without their literals, an application's queries repeat. Long ones would take too much memory in the cache."""
+
+MAX_TOKENS_TO_TABLE = 6
+"""How far we look for a write's table: its verb, at most four of `_WORDS_BEFORE_TABLE`, and then the table."""
+
+_NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
+_TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
+_GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
+
+_ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
+_WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
+_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD XA".split())
+_NON_WRITING_VERBS = frozenset(
+    "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
+)
+_UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
+_VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
+_WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
+_RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
+_READ_ONLY_FUNCTION = re.compile(
+    r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
+    r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
+    re.IGNORECASE,
+)
+
+
+class Statement(NamedTuple):
+    """One SQL statement. Pings and settings have an empty label."""
+
+    label: str
+    may_write: bool = False
+
+
+UNKNOWN_STATEMENT = Statement("SQL", may_write=True)
+UNLABELLED_STATEMENT = Statement("")
+
+
+def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[Statement, ...]:
+    """Return the statements of a query: at least one. `dialect` is POSTGRESQL or MARIADB."""
+    text = dialect.sub(lambda match: match["name"] or " ", sql.decode(errors="replace"))
+    return _scan_cached(text) if len(text) <= MAX_CACHED_LENGTH else _scan(text)
+
+
+def _scan(text: str) -> tuple[Statement, ...]:
+    statements: list[list[str]] = [[]]
+    for token in _TOKEN.findall(text):
+        if token == ";":  # noqa: S105 - no password.
+            statements.append([])
+        else:
+            statements[-1].append(token)
+    return tuple(map(_describe_statement, statements))
+
+
+_scan_cached = lru_cache(maxsize=1024)(_scan)
+
+
+def _describe_statement(tokens: list[str]) -> Statement:
+    """Return the label of one statement, and whether it may write."""
+    words = [token.upper() for token in tokens]
+    first_word = words[0] if words else ""
+    verb = _VERB_SYNONYMS.get(first_word, first_word)
+    if verb == "WITH":
+        return _describe_with(tokens, words)
+    if verb in ("SELECT", "DECLARE", "("):
+        return _describe_select(tokens, words)
+    if verb in _WRITE_VERBS_WITH_TARGET:
+        return Statement(_write_label(tokens, 0), may_write=True)
+    if verb == "ROLLBACK" and "TO" in words:
+        return Statement("ROLLBACK TO SAVEPOINT")
+    if words[:2] in (["PREPARE", "TRANSACTION"], ["COMMIT", "PREPARED"]):
+        return Statement(" ".join(words[:2]), may_write=True)
+    return _describe_by_verb(verb)
+
+
+def _describe_by_verb(verb: str) -> Statement:
+    """Describe a statement whose label is at most its verb. An empty statement has no verb."""
+    if verb in _NON_WRITING_VERBS:
+        return Statement(verb)
+    if verb in _OTHER_WRITE_VERBS:
+        return Statement(verb, may_write=True)
+    if not verb or verb in _UNLABELLED_VERBS:
+        return UNLABELLED_STATEMENT
+    return UNKNOWN_STATEMENT
+
+
+def _describe_with(tokens: list[str], words: list[str]) -> Statement:
+    """Name a WITH after its writes, or like a SELECT if it has none.
+
+    `WITH old AS (DELETE FROM jobs RETURNING *) INSERT INTO done ...` gets the label "DELETE jobs, INSERT done". A verb
+    counts only directly after a bracket, which rules out FOR UPDATE and DO UPDATE. It does not count before an opening
+    bracket, where it is a function such as `replace(...)`.
+    """
+    writes = LabelList()
+    for index in range(1, len(words) - 1):
+        is_function = words[index + 1] == "("
+        if words[index] in _ROW_WRITE_VERBS and words[index - 1] in ("(", ")") and not is_function:
+            writes.add(_write_label(tokens, index))
+    if not writes.labels:
+        return _describe_select(tokens, words)
+    return Statement(", ".join(writes.labels), may_write=True)
+
+
+def _describe_select(tokens: list[str], words: list[str]) -> Statement:
+    """Name a SELECT after the first table or unknown function that it uses. Those after a FROM come first.
+
+    SELECT count(*) FROM orders          SELECT orders
+    SELECT unnest(defer_jobs())          SELECT defer_jobs()    may write, because we do not know the function
+    SELECT now()                         SELECT now()           a read-only function, for lack of anything better
+    SELECT 1                             no label
+    """
+    fallback_label = ""  # The first read-only function.
+    for index in chain(_source_indexes(words), _function_indexes(words)):
+        if words[index] in _RESERVED_WORDS:
+            continue
+        name = _clean_name(tokens[index])
+        is_function = index + 1 < len(words) and words[index + 1] == "("
+        if not is_function:
+            return Statement(f"SELECT {name}")
+        if not _READ_ONLY_FUNCTION.fullmatch(name):
+            return Statement(f"SELECT {name}()", may_write=True)
+        fallback_label = fallback_label or f"SELECT {name}()"
+    return Statement(fallback_label)
+
+
+def _source_indexes(words: list[str]) -> Iterator[int]:
+    """Yield the index after the FROM of each SELECT. `EXTRACT(x FROM y)` and `IS DISTINCT FROM` have none."""
+    has_select_by_depth = [False]  # For the statement, and for each open bracket.
+    for index, word in enumerate(words[:-1]):
+        if word == "(":
+            has_select_by_depth.append(False)
+        elif word == ")" and len(has_select_by_depth) > 1:
+            has_select_by_depth.pop()
+        elif word == "SELECT":
+            has_select_by_depth[-1] = True
+        elif word == "FROM" and has_select_by_depth[-1] and not _is_comparison(words, index):
+            yield index + 1
+
+
+def _function_indexes(words: list[str]) -> Iterator[int]:
+    """Yield the index of each word before an opening bracket. After AS, such a word is a type or an alias."""
+    for index in range(1, len(words) - 1):
+        if words[index + 1] == "(" and words[index - 1] != "AS":
+            yield index
+
+
+def _is_comparison(words: list[str], index: int) -> bool:
+    """Return whether the FROM at `index` is part of IS DISTINCT FROM or IS NOT DISTINCT FROM."""
+    return words[index - 1] == "DISTINCT" and words[index - 2] in ("IS", "NOT")
+
+
+def _write_label(tokens: list[str], index: int) -> str:
+    """Return the verb at `index` with its table, such as "DELETE orders"."""
+    verb, *rest = tokens[index : index + MAX_TOKENS_TO_TABLE]
+    table = next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), "")
+    return f"{verb.upper()} {_clean_name(table)}".rstrip()
+
+
+def _clean_name(token: str) -> str:
+    """Return a name without its schema, its quotes, and generated parts such as the date of a partition."""
+    unqualified = token.rpartition(".")[2]
+    unquoted = unqualified.strip('"`')
+    return _GENERATED_PART.sub("*", unquoted)[:MAX_NAME_LENGTH]

@@ -1,0 +1,143 @@
+"""One direction of a connection, as a parser sees it.
+
+A parser is a generator that reads as if all bytes were there: `yield from stream.read(4)` suspends it until they are.
+So its results do not depend on how TCP cut them. The `websockets` library parses in the same way.
+
+A *chunk* is the bytes of one read from the socket. It may hold several messages, or only a part of one. After each
+message, the parser calls `end_message` with its `Meaning`. The stream then makes a `Frame`, which adds where the
+message lies in the chunk and which IDs of clients' requests it contains.
+"""
+
+from collections.abc import Callable, Generator, Sized
+from typing import Protocol, TypeAlias, TypeVar
+
+from chaosctl.services.traffic.frame import Frame
+from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.labels import Meaning
+
+T = TypeVar("T")
+
+Parsing: TypeAlias = Generator[None, None, T]
+"""Yields whenever it needs more bytes, then returns a `T`."""
+
+MAX_KEPT_BYTES = 256 * 1024
+"""Labels and IDs come from this much of a message. The rest is only counted."""
+
+MAX_TABLE_ENTRIES = 20_000
+"""Bounds each table of a connection: unanswered requests, prepared statements, channels."""
+
+
+class Unreadable(Exception):
+    """The rest of the connection cannot be decoded. The text is the reason, as a noun: "TLS"."""
+
+
+class ByteStream:
+    """Hands bytes to a parser, and collects the frames that it finds."""
+
+    def __init__(self, ids: FollowedIds, parse: Callable[["ByteStream"], Parsing[None]]) -> None:
+        self.ids = ids
+        self.frames: list[Frame] = []
+        """The frames that end in the latest chunk."""
+        self._chunk = b""
+        self._position = 0  # The next unread byte of the chunk.
+        self._message_start = 0  # Where the current message begins in the chunk.
+        self._message_head = bytearray()  # The part of the current message that came in earlier chunks.
+        self._generator = parse(self)
+
+    def feed(self, chunk: bytes) -> None:
+        """Run the parser until it has read the whole chunk. Raises what the parser raises."""
+        self.frames = []
+        self._chunk = chunk
+        self._position = self._message_start = 0
+        next(self._generator)
+        # The rest of the chunk belongs to a message that has not ended. Keep it, to search it for IDs when it does.
+        _append_bounded(self._message_head, chunk[self._message_start :])
+
+    # What parsers call
+
+    def peek(self) -> Parsing[bytes]:
+        """Return the next byte, and leave it unread."""
+        while self._position == len(self._chunk):
+            yield
+        return self._chunk[self._position : self._position + 1]
+
+    def read(self, size: int) -> Parsing[bytes]:
+        """Read `size` bytes, and return the first `MAX_KEPT_BYTES` of them."""
+        if size < 0:
+            raise ValueError("negative size")
+        buffer = bytearray()
+        while True:
+            piece = self._take(size)
+            _append_bounded(buffer, piece)
+            size -= len(piece)
+            if not size:
+                return bytes(buffer)
+            yield
+
+    def read_line(self) -> Parsing[bytes]:
+        """Read a line with its end, and return the first `MAX_KEPT_BYTES` of it."""
+        buffer = bytearray()
+        while (end := self._chunk.find(b"\n", self._position)) < 0:
+            _append_bounded(buffer, self._take(len(self._chunk)))
+            yield
+        _append_bounded(buffer, self._take(end + 1 - self._position))
+        return bytes(buffer)
+
+    def read_some(self) -> Parsing[bytes]:
+        """Read what has arrived: at least one byte."""
+        yield from self.peek()
+        return self._take(MAX_KEPT_BYTES)
+
+    def unread(self, size: int) -> None:
+        """Put back the end of what `read_some` just returned."""
+        self._position -= size
+
+    def end_message(self, meaning: Meaning | None = None, ids: frozenset[str] | None = None) -> None:
+        """Treat all that was read since the last call as one message. It gets a frame if it has a label.
+
+        The message is searched for IDs, unless the parser gives them.
+        """
+        if meaning and meaning.label:
+            _append_bounded(self._message_head, self._chunk[self._message_start : self._position])
+            frame = Frame(
+                start=self._message_start,
+                end=self._position,
+                label=meaning.label,
+                is_answer=meaning.is_answer,
+                commits=meaning.commits,
+                exchange=meaning.exchange,
+                ids=self.ids.find(bytes(self._message_head)) if ids is None else ids,
+            )
+            self.frames.append(frame)
+        self._message_head.clear()
+        self._message_start = self._position
+
+    def _take(self, limit: int) -> bytes:
+        piece = self._chunk[self._position : self._position + limit]
+        self._position += len(piece)
+        return piece
+
+
+class Parser(Protocol):
+    """Reads both directions of one connection, and shares its state between them.
+
+    Both methods read for ever, or raise `Unreadable`.
+    """
+
+    def read_client(self, stream: ByteStream) -> Parsing[None]: ...
+
+    def read_server(self, stream: ByteStream) -> Parsing[None]: ...
+
+
+def check_table_size(table: Sized, entry_noun: str) -> None:
+    """Raise `Unreadable` if a table has outgrown `MAX_TABLE_ENTRIES`.
+
+    We give up on the connection and do not drop old entries. Without them, later answers would get the labels of the
+    wrong requests.
+    """
+    if len(table) > MAX_TABLE_ENTRIES:
+        raise Unreadable(f"more than {MAX_TABLE_ENTRIES:,} {entry_noun}")
+
+
+def _append_bounded(buffer: bytearray, piece: bytes) -> None:
+    buffer += piece[: MAX_KEPT_BYTES - len(buffer)]

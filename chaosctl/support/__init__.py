@@ -1,0 +1,1 @@
+"""What every other package may use: errors, units, text, secrets and the user's code."""
