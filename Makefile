@@ -36,7 +36,7 @@ conformance: $(VENV)/.developer  ## The long tests: more seeds, every experiment
 		$(CONFORMANCE) -n $(REAL_TIME_AT_ONCE) -m '(conformance or scaled) and processes' && exit $$simulated
 
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
-	$(BIN)/python -m tests.backends.databases
+	$(BIN)/python -m tests.services.backends.databases
 
 findings: $(VENV)/.developer  ## Reproduce published bugs of the installed servers. ONLY=redis selects some.
 	$(BIN)/python docs/write_findings.py $(ONLY)
@@ -56,7 +56,7 @@ soak: $(VENV)/.developer  ## 10,000 seeds of each pattern under random faults. R
 versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.
 	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -e '.[dev]' || exit 1; done
 	CHAOSCTL_PYTHONS="$(PYTHONS:%=$(CURDIR)/$(VENV)/%/bin/python)" \
-		$(BIN)/pytest -n 2 tests/runtimes/test_simulation_reproducible.py
+		$(BIN)/pytest -n 2 tests/runner/runtimes/test_simulation_reproducible.py
 
 violations: $(VENV)/.developer  ## Check that every broken variant and mutant fails, in its own experiment and in a blind search (BLIND).
 	$(BIN)/python -m tests.mutants.first_violation --check $(BLIND)

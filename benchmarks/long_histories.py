@@ -17,7 +17,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.formats import imported_run_info
 from chaosctl.analysis.verdict.decide import judge_check
-from tests.checkers import txn_stores
+from tests.analysis.checks import txn_stores
 
 CLIENTS = 20
 

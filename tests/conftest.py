@@ -56,7 +56,7 @@ verdict = "pass"
 """A minimal experiment that passes."""
 
 
-GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "systems": "servers"}
+GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "services": "servers"}
 """The xdist group for the process tests of each folder."""
 
 LANES = {"processes": 3, "servers": 3} if IS_FULL else {}

@@ -143,7 +143,9 @@ def is_broad(handler: ast.ExceptHandler) -> bool:
 
 def test_at_most_six_broad_excepts() -> None:
     """Only packages that call the classes of users may catch every exception."""
-    packages = [path.relative_to(SOURCE).parts[0] for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)]
+    packages = [
+        path.relative_to(SOURCE).parts[0] for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)
+    ]
     assert set(packages) <= {"support", "analysis", "runner", "services"}
     assert len(packages) <= MAX_BROAD_EXCEPTS
 

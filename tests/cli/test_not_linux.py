@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.support.errors import ExitCode
-from tests.runs.whole_program import Program
+from tests.runner.whole_program import Program
 
 pytestmark = pytest.mark.processes
 

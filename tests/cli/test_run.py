@@ -1,6 +1,6 @@
 """`chaosctl run` as a shell or CI job sees it: exit codes, stdout and stderr.
 
-`echo_experiment(behaviour)` returns an echo experiment whose nodes (tests/runs/misbehaving.py) have that behaviour.
+`echo_experiment(behaviour)` returns an echo experiment whose nodes (tests/runner/misbehaving.py) have that behaviour.
 "" is correct, "wrong" fails the check, "wrong-reply" leaves it unknown, and "die-at-init" exits at the start.
 `program.write` saves it as it.toml.
 """
@@ -19,7 +19,7 @@ import pytest
 
 from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
 from tests.conftest import HANG_TIMEOUT_S
-from tests.runs.whole_program import Program, echo_experiment
+from tests.runner.whole_program import Program, echo_experiment
 
 pytestmark = pytest.mark.processes
 

@@ -1,6 +1,7 @@
 """Every hand-written mutant is killed: it fails its check under the experiment that is aimed at it.
 
-tests/controls runs the correct patterns under the same experiments, which shows that the bug causes the failure.
+tests/patterns/controls runs the correct patterns under the same experiments, which shows that the bug causes the
+failure.
 """
 
 from dataclasses import replace

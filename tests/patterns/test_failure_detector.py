@@ -1,7 +1,7 @@
 """Failure detectors: each rule, the monitor, and the metrics against Chen's closed form.
 
-chaosctl/patterns/elections/failure_detector.py explains the rules. Times are in seconds. `record_heartbeat(now, number)` reports
-a heartbeat, and the node is suspected after `fresh_until`. A mistake is a suspicion of a running node.
+chaosctl/patterns/elections/failure_detector.py explains the rules. Times are in seconds. `record_heartbeat(now,
+number)` reports a heartbeat, and the node is suspected after `fresh_until`. A mistake is a suspicion of a running node.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """

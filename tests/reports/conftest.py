@@ -18,8 +18,8 @@ from tests.conftest import plan_of, text_of
 def store(tmp_path):
     """Return a function that saves a run in a folder, and reads it back as reports do.
 
-    It takes a `RunBuilder` (tests/metrics/run_builder.py) and the content of verdict.json, if the run has a verdict.
-    Keyword arguments go into run.json. Metrics are measured from the recording.
+    It takes a `RunBuilder` (tests/analysis/metrics/run_builder.py) and the content of verdict.json, if the run has a
+    verdict. Keyword arguments go into run.json. Metrics are measured from the recording.
     """
 
     def store_run(builder, verdict=None, **run_json) -> StoredRun:

@@ -5,7 +5,7 @@ import json
 import msgspec
 
 from chaosctl.support.units import NS_PER_MS
-from tests.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 
 HOSTILE_TEXT = "\x1b[2J[red]*n3* <script>|`x`"
 """Has a meaning in every format: a terminal escape, Rich markup, Markdown and HTML."""

@@ -14,8 +14,8 @@ import pytest
 from chaosctl.analysis.importing.formats import import_history
 from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.reports.html.drawing import drawing_of
-from tests.checkers.planted import PLANTED_ANOMALIES
-from tests.checkers.txn_stores import parse_history
+from tests.analysis.checks.planted import PLANTED_ANOMALIES
+from tests.analysis.checks.txn_stores import parse_history
 
 SVG = "{http://www.w3.org/2000/svg}"
 CYCLE_ANOMALIES = ("G-", "G0", "G1c", "G2")

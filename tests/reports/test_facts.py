@@ -19,10 +19,10 @@ from chaosctl.reports.ci import markdown
 from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full, screen
-from tests.backends.conftest import need
+from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import EXPERIMENTS, HERE, plan_of, text_of
-from tests.metrics.run_builder import MS, RunBuilder
 from tests.reports.test_story import PASS, REFUSED, add_workload
+from tests.services.backends.conftest import need
 
 SERVERS = {
     name: re.findall('= "(redis|postgresql|mariadb)"', text_of(name))

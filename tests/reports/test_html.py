@@ -18,7 +18,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.cli.report import report
 from chaosctl.reports.html import page
-from tests.metrics.run_builder import RunBuilder, make_run_info
+from tests.analysis.metrics.run_builder import RunBuilder, make_run_info
 from tests.reports.samples import failed_run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]

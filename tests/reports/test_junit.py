@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.cli.report import report
 from chaosctl.reports.ci import junit
-from tests.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 
 

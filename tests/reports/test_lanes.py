@@ -1,14 +1,14 @@
 """The drawing of a linearizability violation.
 
 Each client has a lane, and each operation a bar in it. The "stuck" bar is the operation that no order explains.
-Histories are built with `RecordingBuilder` (tests/checkers/recording_builder.py): `call(f, begin_ms, end_ms)`.
+Histories are built with `RecordingBuilder` (tests/analysis/checks/recording_builder.py): `call(f, begin_ms, end_ms)`.
 """
 
 import xml.etree.ElementTree as ET
 
 from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.reports.html.lanes import MAX_OPERATIONS, draw, picture_of
-from tests.checkers.recording_builder import MS, RecordingBuilder
+from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 SVG = "{http://www.w3.org/2000/svg}"
 

@@ -18,8 +18,8 @@ from chaosctl.reports.evidence import MAX_ROWS
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full
 from chaosctl.support.errors import BadInput
+from tests.analysis.metrics.run_builder import RunBuilder
 from tests.logs import write_log
-from tests.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 
 

@@ -21,7 +21,7 @@ from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.symbols import ASCII
 from chaosctl.reports.terminal import full
-from tests.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 from tests.reports.samples import HOSTILE_TEXT
 
 FAILED_VERDICT = {

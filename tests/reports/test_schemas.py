@@ -13,7 +13,7 @@ from chaosctl.experiment import library
 from chaosctl.experiment.toml.schema import schema
 from chaosctl.reports.ci import document
 from chaosctl.runner.catalogue import catalogue
-from tests.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 from tests.reports.samples import failed_run
 
 DOCS = Path(__file__).parents[2] / "docs"

@@ -11,7 +11,7 @@ from rich.text import Text
 from chaosctl.reports.terminal import screen
 from tests.reports.samples import failed_run
 from tests.reports.test_request_flow import FAILED_VERDICT, add_payment, paid_twice
-from tests.runs.whole_program import Program
+from tests.runner.whole_program import Program
 
 TERMINAL_COLUMNS = 80
 TERMINAL_ROWS = 24

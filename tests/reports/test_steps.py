@@ -6,7 +6,7 @@ Times are in milliseconds. The value of a read is `[key, value]`.
 import pytest
 
 from chaosctl.reports.steps import step_rows
-from tests.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 
 
 @pytest.mark.parametrize(

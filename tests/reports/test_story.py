@@ -18,7 +18,7 @@ from chaosctl.reports.summary import metric_table
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
-from tests.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
+from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, MS, RunBuilder
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}
 UNKNOWN = PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4}

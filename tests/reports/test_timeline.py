@@ -8,7 +8,7 @@ import pytest
 
 from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
 from chaosctl.reports.terminal.timeline import timeline
-from tests.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 
 
 def steady_run(end_ms=10_000, **declared):

@@ -1,6 +1,6 @@
 """The format of transcripts, and one golden transcript per pattern.
 
-A golden transcript stands beside its experiment in tests/transcripts/. After an intended change, run
+A golden transcript stands beside its experiment in tests/reports/transcripts/. After an intended change, run
 `REWRITE_GOLDEN=1 pytest tests/reports/test_transcript.py`, and review the diff.
 
 In a transcript, `vote n1>n2#2` is the second "vote" message from n1 to n2. Times are in milliseconds.
@@ -17,10 +17,10 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.reports.transcript import transcript
 from chaosctl.support.units import NS_PER_MS
+from tests.analysis.metrics.run_builder import RunBuilder
 from tests.conftest import SHIPPED_PATTERNS
-from tests.metrics.run_builder import RunBuilder
 
-GOLDEN = Path(__file__).parent.parent / "transcripts"
+GOLDEN = Path(__file__).parent / "transcripts"
 NAMES = sorted(path.stem for path in GOLDEN.glob("*.toml"))
 MAX_LINES = 240
 MAX_WIDTH = 130

@@ -23,7 +23,7 @@ from chaosctl.search.pool import JobFailure
 from chaosctl.search.variants import list_variants
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
-from tests.checkers.recording_builder import RecordingBuilder
+from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.conftest import SHORT_PAXOS, plan_of
 
 

@@ -6,7 +6,7 @@ sentence (`why`) and its counts, and gets an unknown result that ends with the a
     Clients sent no read. Set duration = "20s".
 
 Advice follows from what the run shows. A longer run does not help a script, and a longer timeout does not help an
-operation that a node refuses. tests/verdict/test_advice.py follows each kind of advice, and expects a result.
+operation that a node refuses. tests/analysis/verdict/test_advice.py follows each kind of advice, and expects a result.
 
 The second half of the module has single sentences and clauses, from which other modules build their own reasons.
 """

@@ -7,7 +7,7 @@ functions, files, sockets and threads are patched during a simulation. They rais
     chain.py:45: time.time gives another result in each run. Use self.now()
 
 Patching cannot catch an earlier `from time import time`, `datetime.now()` or the order of a set.
-tests/test_pattern_lint.py covers those.
+tests/patterns/test_lint.py covers those.
 """
 
 import builtins

@@ -1,0 +1,87 @@
+"""Checks of leases and fencing tokens.
+
+A lease expires `at_most` seconds after its event. Its holder writes to a shared resource with a fencing token,
+which grows with each lease. The position of a write is its place in the order in which the resource applied them.
+
+Each event is written as `node event field=value`. `@100` sets its time in ms, `n1/1` is n1 after a restart, and `!`
+marks an event that the runner recorded.
+"""
+
+import pytest
+
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+
+def with_writes(*writes: tuple[int, int]) -> RecordingBuilder:
+    """Return a run with acknowledged work, given as (position, token)."""
+    run = RecordingBuilder()
+    for position, token in writes:
+        result = {"holder": "n1", "token": token, "position": position}
+        run.then("work", result=result)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("writes", "verdict"),
+    [
+        ([(1, 5), (2, 5), (3, 9)], "pass"),
+        ([(1, 5), (3, 9), (2, 5)], "pass"),  # Applied in order, but answered out of order.
+        ([(1, 5), (2, 9), (3, 5)], "fail"),
+        ([(2, 9), (7, 5)], "fail"),  # Gaps between positions do not matter.
+        ([], "unknown"),
+    ],
+)
+def test_writes_follow_token_order(writes, verdict):
+    assert with_writes(*writes).check("one-effective-leader").valid == verdict
+
+
+def test_unanswered_writes_count():
+    run = with_writes((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
+    result = run.check("one-effective-leader")
+    assert result.valid == "fail"
+    assert [item.text.partition(",")[0] for item in result.evidence] == [
+        "the resource accepted write 2 of n2 with token 12",
+        "the resource accepted write 3 of n1 with token 9",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
+        ("@100 n1 became_leader term=5 at_most=0.4; @600 n2 became_leader term=6 at_most=0.4", "pass"),
+        ("@100 n1 became_leader term=5 at_most=0.4; @300 n2 became_leader term=6 at_most=0.4", "fail"),
+        # Stopped early, so another may begin:
+        (
+            "@100 n1 became_leader term=5 at_most=0.4; @200 n1 stepped_down term=5;"
+            "@300 n2 became_leader term=6 at_most=0.4",
+            "pass",
+        ),
+        # The lease expired, although the paused holder reports that late:
+        (
+            "@100 n1 became_leader term=5 at_most=0.4; @600 n2 became_leader term=6 at_most=0.4;"
+            "@900 n1 stepped_down term=5",
+            "pass",
+        ),
+        # Renewed:
+        (
+            "@100 n1 became_leader term=5 at_most=0.4; @400 n1 renewed term=10 at_most=0.4;"
+            "@600 n2 became_leader term=6 at_most=0.4",
+            "fail",
+        ),
+        ("@100 n1 became_leader term=5 at_most=0.4; @300 n1/1 became_leader term=10 at_most=0.4", "pass"),
+        # A crash ends the lease, even if the holder's event arrives later:
+        (
+            "@100 n1 became_leader term=5 at_most=0.4; @150 !n1 killed incarnation=0;"
+            "@300 n2 became_leader term=6 at_most=0.4",
+            "pass",
+        ),
+        (
+            "@100 !n1 killed incarnation=0; @101 n1 became_leader term=5 at_most=0.4;"
+            "@300 n2 became_leader term=6 at_most=0.4",
+            "pass",
+        ),
+        ("@100 n1 stepped_down term=5", "unknown"),
+    ],
+)
+def test_leases_do_not_overlap(events, verdict):
+    assert RecordingBuilder(events).check("leases-disjoint").valid == verdict

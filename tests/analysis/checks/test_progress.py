@@ -1,0 +1,38 @@
+"""Which exits fail a run. Recovery is tested with whole runs, in tests/runner/test_recovery.py.
+
+An exit is `expected` if a fault caused it. Each event is written as `node event field=value`. `@100` sets its time in
+ms, and `!` marks an event that the runner recorded.
+"""
+
+import pytest
+
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+EXITED = "@0 !n2 ready incarnation=0; @700 !n2 exited incarnation=0 status=2 error=panic"
+RESTART_FAILED = "@800 !n2 exited incarnation=1 expected=false was_starting=true status=1 error=corrupt"
+
+
+@pytest.mark.parametrize(
+    ("events", "may_exit", "why"),
+    [
+        (f"{EXITED} expected=true", False, ""),
+        (f"{EXITED} expected=false", True, ""),
+        (f"{EXITED} expected=false", False, "n2 exited on its own at 0.700 s with status 2: 'panic'."),
+        (
+            f"{EXITED} expected=true; {RESTART_FAILED}",
+            True,
+            "n2 could not start again: it exited at 0.800 s with status 1",
+        ),
+        (f"{EXITED} expected=true; {RESTART_FAILED}; @900 !n2 ready incarnation=2", True, ""),
+    ],
+)
+def test_an_exit_fails_unless_a_fault_caused_it_or_the_file_allows_it(events, may_exit, why):
+    result = RecordingBuilder(events, tolerates_exits=may_exit).call("read", 0, 5).check("progress")
+    assert result.valid == ("fail" if why else "pass")
+    assert result.why.startswith(why)
+
+
+@pytest.mark.parametrize(("server", "valid"), [("n2", "unknown"), ("n1", "fail")])
+def test_an_application_is_not_blamed_for_a_server_that_cannot_start_again(server, valid):
+    run = RecordingBuilder(f"{EXITED} expected=true; {RESTART_FAILED}", tolerates_exits=True, server_nodes=(server,))
+    assert run.call("read", 0, 5).check("progress").valid == valid

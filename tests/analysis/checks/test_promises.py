@@ -1,0 +1,79 @@
+"""What each promise of a service allows, and what it still forbids.
+
+`parse_store_history` explains the notation of reads and writes, which all use one key.
+"""
+
+import pytest
+
+from chaosctl.analysis.verdict.decide import judge_check
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+
+def parse_store_history(text):
+    """Parse `w1 r1 r R1`: a write, a read, a miss, a final read. `@n2` names the node, and `?` means no answer."""
+    run = RecordingBuilder()
+    for word in text.split():
+        operation, _, node = word.partition("@")
+        number = int(operation[1]) if operation[1:] else None
+        is_write = word.startswith("w")
+        run.then(
+            "write" if is_write else "read",
+            is_answered="?" not in word,
+            value=[0, number if is_write else None],
+            result=[0, number],
+            node=node or "n1",
+            final=word[0] == "R",
+        )
+    return run.recording()
+
+
+@pytest.mark.parametrize(
+    ("text", "as_cache", "as_eventual_store"),
+    [
+        ("w1 w2 r2 R2", "pass", "pass"),
+        ("w1 r1 R", "pass", "fail"),  # The value is gone at the end.
+        ("w1 w2 r1 R2", "fail", "pass"),  # A stale read.
+        ("w1 w2 R1", "fail", "fail"),  # An overwritten value stays.
+        ("w1 w2@n2 R1 R1@n2", "fail", "pass"),  # Of writes on two nodes, either may win.
+        ("w1 w2@n2 R1 R2@n2", "fail", "fail"),  # The nodes disagree at the end.
+        ("w1? w2 R1", "pass", "pass"),  # An unanswered write may take effect late.
+        ("w1 r1 w1 R1", "pass", "pass"),  # The read saw the first of two equal writes.
+        ("w1 w2 w1 R2", "fail", "fail"),  # The second write of 1 is newer than 2.
+        ("w1@n2 w1 w2 R1", "fail", "pass"),  # The write through n2 may win.
+        ("w1 r7 R1", "fail", "fail"),  # No client wrote 7.
+    ],
+)
+def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, as_cache, as_eventual_store):
+    assert judge_check("cache-reads", parse_store_history(text)).valid == as_cache
+    assert judge_check("eventual-reads", parse_store_history(text)).valid == as_eventual_store
+
+
+@pytest.mark.parametrize(
+    ("text", "valid"),
+    [
+        ("+1 =1 +2 =3", "pass"),
+        ("+1 +2 =1 =3", "fail"),  # The first read lacks an acknowledged add.
+        ("+1 +4? =1 =5", "pass"),
+        ("+1 +4? =5 =1", "fail"),  # An add that was seen disappears.
+        ("+4? =4 +2 =4", "fail"),  # 4 is in the possible range, but the add of 2 is missing.
+    ],
+)
+def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
+    """`+1` adds 1, `+4?` is an add without an answer, and `=3` reads 3."""
+    run = RecordingBuilder()
+    for word in text.split():
+        number = int(word.strip("+=?"))
+        if word.startswith("+"):
+            run.then("add", is_answered="?" not in word, value=number, result=number)
+        else:
+            run.then("read", result=number)
+    assert run.check("counter-current").valid == valid
+
+
+@pytest.mark.parametrize(
+    ("initial", "read", "valid"),
+    [(10, 15, "pass"), (10, 10, "fail"), (-10, -5, "pass"), (-10, -10, "fail")],
+)
+def test_a_current_counter_counts_from_its_initial_value(initial, read, valid):
+    run = RecordingBuilder(initial=initial).then("add", value=5, result=5).then("read", result=read)
+    assert run.check("counter-current").valid == valid

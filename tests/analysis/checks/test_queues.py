@@ -1,0 +1,61 @@
+"""Queues: histories in which messages are lost, come twice, in another order, or out of nowhere.
+
+`total-queue` allows duplicates and any order, and `fifo-queue` allows neither.
+"""
+
+import pytest
+
+from chaosctl.analysis.verdict.decide import judge_check
+from tests.analysis.checks.recording_builder import RecordingBuilder
+
+
+def parse_queue_history(text: str) -> RecordingBuilder:
+    """Parse consecutive operations: `+1` enqueues, `-1` dequeues, `-` finds nothing, and `?` means no answer."""
+    run = RecordingBuilder()
+    for word in text.split():
+        digits = word.strip("+-?")
+        number = int(digits) if digits else None
+        is_answered = not word.endswith("?")
+        if word.startswith("+"):
+            run.then("enqueue", is_answered=is_answered, value=number, result=number)
+        else:
+            run.then("dequeue", "ok" if digits else "fail:empty", is_answered=is_answered, result=number)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("text", "total", "fifo"),
+    [
+        ("+1 +2 -1 -2", "pass", "pass"),
+        ("+1 +2 -1 -", "fail", "fail"),  # Lost.
+        ("+1 +2 -2 -1", "pass", "fail"),  # Out of order.
+        ("+1 -1 -1", "pass", "fail"),  # Delivered twice.
+        ("+1 +1 -1 -1", "pass", "pass"),  # Sent twice.
+        ("+1 -1 -7", "fail", "fail"),  # No client sent 7.
+        ("+1? -1 -", "pass", "pass"),
+        ("+1? +2 -2 -", "pass", "pass"),  # It was not acknowledged.
+        ("+1? +2 -2 -1", "pass", "pass"),  # The unanswered enqueue may have taken effect late.
+        ("+1 +2? -2 -1", "pass", "fail"),  # It cannot take effect before it was sent.
+        ("+1 +2 -1", "unknown", "unknown"),  # 2 may still be queued.
+        ("+1 +2 -1 -? -", "unknown", "unknown"),  # The unanswered dequeue may have taken it.
+        ("+1 +2 +3 -1 -? -", "fail", "fail"),  # One unanswered dequeue cannot explain two missing messages.
+        ("+1 +2", "unknown", "unknown"),
+        ("+1? -", "unknown", "unknown"),
+    ],
+)
+def test_exactly_the_acknowledged_messages_must_arrive(text, total, fifo):
+    recording = parse_queue_history(text).recording()
+    assert (judge_check("total-queue", recording).valid, judge_check("fifo-queue", recording).valid) == (total, fifo)
+
+
+def test_a_drain_receives_all_that_is_left():
+    run = parse_queue_history("+1 +2 +3 -1")
+    assert run.then("drain", result=[2, 3]).check("total-queue").valid == "pass"
+    assert run.then("drain", result=[]).check("total-queue").valid == "pass"
+    assert parse_queue_history("+1 +2").then("drain", result=[2]).check("total-queue").valid == "fail"
+
+
+def test_a_queue_that_fails_says_how_many_messages_it_lost():
+    result = parse_queue_history("+1 +2 +3 -1 -").check("total-queue")
+    assert result.why == "2 of 3 acknowledged messages never came out of the queue."
+    assert result.counts["lost"] == 2

@@ -1,0 +1,321 @@
+"""The verdict and exit code of a run, given its checks, thresholds and expectations.
+
+Most runs here are elections, whose events are written as `node event field=value`. In the later tests, the runner also
+reports a disturbance: the machine was so busy that it delayed processes or messages. A result that these delays could
+explain is unknown.
+"""
+
+import msgspec
+import pytest
+
+from chaosctl.analysis import checks
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.experiment.model import ExpectTable, Threshold
+from tests.analysis.checks.recording_builder import END_MS, MS, RecordingBuilder
+
+ONE_LEADER = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted term=1 candidate=n1"
+TWO_LEADERS = "n1 became_leader term=1; n2 became_leader term=1; n1 voted term=1 candidate=n1"
+NO_LEADER = "n1 voted term=1 candidate=n1"
+
+SAFETY = "election-safety"
+ONE_VOTE = "one-vote-a-term"
+QUORUM = "quorum-backed"
+
+EXIT_CODES = {"pass": 0, "fail": 1, "unknown": 4}
+"""Of a run that is expected to pass. In general, 0 means as expected, 1 not as expected, and 4 undecided."""
+
+
+def _judge(run: RecordingBuilder, expect: ExpectTable | None = None, *, checks=(SAFETY,), metrics=None):
+    """Judge a run. By default it is expected to pass, has one check, and has no metrics."""
+    return judge(run.recording(), expect or ExpectTable(), list(checks), RunMetrics(metrics or {}))
+
+
+def _served_run(events: str, **info_fields) -> RecordingBuilder:
+    """Return a run with these events and one successful operation, without which no run passes."""
+    return RecordingBuilder(events, **info_fields).call("who-leads", 0, 10, result={"leader": "n1", "term": 1})
+
+
+# Checks and expectations.
+
+
+@pytest.mark.parametrize(
+    ("events", "expected", "violates", "verdict", "exit_code"),
+    [
+        (ONE_LEADER, "pass", [], "pass", 0),
+        (TWO_LEADERS, "pass", [], "fail", 1),
+        (NO_LEADER, "pass", [], "unknown", 4),  # A check lacks what it needs.
+        (TWO_LEADERS, "fail", [SAFETY], "fail", 0),
+        (TWO_LEADERS, "fail", [SAFETY, QUORUM], "fail", 0),
+        (TWO_LEADERS, "fail", [SAFETY, ONE_VOTE], "fail", 1),  # One of two did not fail.
+        (TWO_LEADERS, "fail", [ONE_VOTE], "fail", 1),
+        (ONE_LEADER, "fail", [SAFETY], "pass", 1),
+        (NO_LEADER, "fail", [SAFETY], "unknown", 4),
+        (NO_LEADER, "unknown", [], "unknown", 0),
+        (ONE_LEADER, "unknown", [], "pass", 1),
+        (TWO_LEADERS, "unknown", [], "fail", 1),
+    ],
+)
+def test_exit_code_compares_the_verdict_with_the_expectation(events, expected, violates, verdict, exit_code):
+    expect = ExpectTable(verdict=expected, violates=violates)
+    result = _judge(_served_run(events), expect)
+    assert (result.verdict, result.exit_code, result.as_expected) == (verdict, exit_code, exit_code == 0)
+
+
+def test_fail_outranks_unknown():
+    run = RecordingBuilder(TWO_LEADERS).fault(from_ms=1000, to_ms=2000, touched=0)
+    expect = ExpectTable(verdict="fail", violates=[SAFETY])
+    result = _judge(run, expect, checks=[SAFETY, "one-effective-leader"])
+    assert (result.verdict, result.exit_code) == ("fail", 0)
+    assert len(result.reasons) == 2  # No operation was sent, and the fault had no effect.
+
+
+def test_unknown_outranks_pass():
+    run = _served_run(ONE_LEADER).fault_row("never", why="no node was leader")
+    result = _judge(run)
+    assert (result.verdict, result.exit_code) == ("unknown", 4)
+    assert result.why == 'Fault "split" did not start: no node was leader. Change its time or target.'
+
+
+def test_an_expected_failure_names_the_expected_check_first():
+    expect = ExpectTable(verdict="fail", violates=[SAFETY])
+    result = _judge(_served_run(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
+    assert result.exit_code == 0
+    assert result.why.startswith(f"{SAFETY}: ")
+    assert result.why.endswith("Also failed: quorum-backed.")
+
+
+def test_a_run_without_checks_is_unknown():
+    result = _judge(_served_run(ONE_LEADER), checks=[])
+    assert (result.verdict, result.exit_code) == ("unknown", 4)
+
+
+def test_the_file_can_add_checks():
+    expect = ExpectTable(checks=[ONE_VOTE])
+    result = _judge(_served_run(ONE_LEADER), expect)
+    assert list(result.checks) == [SAFETY, ONE_VOTE]
+
+
+# Thresholds.
+
+
+def _metric(value: float | None, samples: int = 10, **labels) -> MeasuredMetric:
+    """Return a metric with one value. `labels` say what it covers, such as a phase or a node."""
+    return MeasuredMetric(unit="share", better="higher", values=[MeasuredValue(value=value, samples=samples, **labels)])
+
+
+VALUES_BY_TYPE = [
+    MeasuredValue(value=0, samples=1, extra={"type": "a"}),
+    MeasuredValue(value=1, samples=1, extra={"type": "b"}),
+]
+
+METRIC_WITH_TYPES = MeasuredMetric(unit="", values=[MeasuredValue(value=0.5, samples=1), *VALUES_BY_TYPE])
+"""A metric with a total, and one value for each of the types a and b."""
+
+
+@pytest.mark.parametrize(
+    ("bounds", "measured", "valid"),
+    [
+        ({"min": 0.9}, _metric(0.9), "pass"),
+        ({"min": 0.9}, _metric(0.89), "fail"),
+        ({"max": 0.5}, _metric(0.5), "pass"),
+        ({"max": 0.5}, _metric(0.51), "fail"),
+        ({"min": 0.1, "max": 0.5}, _metric(0.6), "fail"),
+        ({"min": 0.9}, _metric(None, 0), "unknown"),
+        ({"min": 0.9}, _metric(1.0, 0), "unknown"),
+        ({"min": 0.9}, _metric(float("nan")), "fail"),
+        ({"min": 0.9, "phase": "faults"}, _metric(1.0), "unknown"),
+        ({"min": 0.9, "phase": "faults", "side": "majority"}, _metric(1.0, phase="faults", side="majority"), "pass"),
+        ({"min": 0.9, "phase": "faults", "side": "majority"}, _metric(1.0, phase="faults", side="minority"), "unknown"),
+        ({"min": 0.9, "side": "n2"}, _metric(1.0, node="n2"), "pass"),
+        ({"min": 0.9, "side": "n2"}, _metric(1.0, node="n1"), "unknown"),
+        ({"min": 0.9, "f": "read"}, _metric(1.0, f="read"), "pass"),
+        ({"min": 0.9}, _metric(1.0, f="read"), "unknown"),
+        ({"min": 0.9}, MeasuredMetric(unit="", values=VALUES_BY_TYPE), "unknown"),
+        ({"min": 0.9, "type": "b"}, METRIC_WITH_TYPES, "pass"),
+        ({"min": 0.9, "type": "a"}, METRIC_WITH_TYPES, "fail"),
+        ({"min": 0.9, "type": "c"}, METRIC_WITH_TYPES, "fail"),  # A type that did not occur is 0.
+        ({"max": 0, "type": "c"}, METRIC_WITH_TYPES, "pass"),
+        ({"max": 0.5}, METRIC_WITH_TYPES, "pass"),  # Without a type, the total counts.
+    ],
+)
+def test_a_threshold_applies_to_the_selected_value(bounds, measured, valid):
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", **bounds)])
+    result = _judge(_served_run(ONE_LEADER), expect, metrics={"availability": measured})
+    assert result.thresholds[0].valid == valid
+    assert (result.verdict, result.exit_code) == (valid, EXIT_CODES[valid])
+
+
+def test_threshold_without_a_value_is_unknown():
+    expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", max=1.0)])
+    assert _judge(_served_run(ONE_LEADER), expect).verdict == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("bounds", "valid"),
+    [({"max": 1.0}, "fail"), ({"max": 3.0}, "unknown"), ({"min": 1.0}, "pass"), ({"min": 3.0}, "unknown")],
+)
+def test_unfinished_interval_is_a_lower_bound(bounds, valid):
+    metric = MeasuredMetric(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
+    expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", **bounds)])
+    result = _judge(_served_run(ONE_LEADER), expect, metrics={"takeover-time": metric})
+    assert result.thresholds[0].valid == valid
+
+
+@pytest.mark.parametrize(("value", "exit_code"), [(1.0, 0), (0.1, 1), (None, 4)])
+def test_an_expected_failure_must_meet_its_thresholds(value, exit_code):
+    expect = ExpectTable(verdict="fail", violates=[SAFETY], thresholds=[Threshold(metric="availability", min=0.5)])
+    result = _judge(_served_run(TWO_LEADERS), expect, metrics={"availability": _metric(value)})
+    assert (result.verdict, result.exit_code) == ("fail", exit_code)
+
+
+def test_the_json_verdict_includes_evidence():
+    result = _judge(_served_run(TWO_LEADERS))
+    document = msgspec.json.decode(msgspec.json.encode(result))
+    assert document["checks"][SAFETY]["valid"] == "fail"
+    assert document["checks"][SAFETY]["evidence"][0]["events"] == ["n1/0/1"]
+    assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
+
+
+@pytest.mark.parametrize("name", list(checks.CHECKS))
+def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
+    result = _judge(RecordingBuilder(), checks=[name])
+    assert result.checks[name].valid == Verdict.UNKNOWN
+    assert "does not fit" not in result.checks[name].why
+    assert type(checks.load_check(name)).__doc__
+
+
+# A busy machine.
+
+
+DELAYS_NS = [(at_ms * MS, 230 * MS) for at_ms in range(0, END_MS, 700)]
+"""The time and length of each delay on a machine that is busy throughout the run."""
+
+BUSY = (
+    f"!runner machine_busy process=n2 delay_ns={230 * MS} timeout_ns={20 * MS} timeout_key=workload.timeout"
+    f" slowdown_needed=18 delays={msgspec.json.encode(DELAYS_NS).decode()}"
+)
+# Both participants have prepared, and only n2 has committed.
+HALF_COMMITTED = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
+WHY_BUSY = (
+    "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Repeat with `chaosctl run --slowdown 18`."
+)
+
+
+@pytest.mark.parametrize(
+    ("events", "check", "violates", "verdict"),
+    [
+        (NO_LEADER, "leader-in-the-end", [], "unknown"),  # Heartbeats that are late end a term.
+        (TWO_LEADERS, SAFETY, [], "fail"),  # No delay makes two leaders in a term.
+        (ONE_LEADER, SAFETY, [], "pass"),
+        (ONE_LEADER, SAFETY, [SAFETY], "unknown"),  # Delays may have hidden the bug.
+        (f"{HALF_COMMITTED}; n3 aborted gid=g", "atomic-commit", [], "fail"),  # No delay changes a decision.
+        # Nor a heuristic.
+        (f"{HALF_COMMITTED}; n3 aborted gid=g; n3 heuristic_decision gid=g", "atomic-commit", [], "fail"),
+        (HALF_COMMITTED, "atomic-commit", [], "unknown"),  # n3 may be about to commit.
+    ],
+)
+def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdict):
+    run = _served_run(events, leader_event="became_leader", pattern="raft")
+    expect = ExpectTable(verdict="fail" if violates else "pass", violates=violates)
+    result = _judge(run.events(BUSY), expect, checks=[check])
+    assert result.verdict == verdict
+
+    blames_the_machine = verdict == "unknown"
+    assert (WHY_BUSY in result.why) == blames_the_machine
+    assert result.disturbance == WHY_BUSY
+
+
+@pytest.mark.parametrize(
+    ("events", "violates", "verdict", "exit_code"),
+    [
+        (NO_LEADER, ["leader-in-the-end"], "fail", 0),  # No timeout was in danger.
+        (ONE_LEADER, [SAFETY], "unknown", 4),  # The steps that show the failure may have come in another order.
+        (TWO_LEADERS, [SAFETY, ONE_VOTE], "fail", 4),
+    ],
+)
+def test_script_delays_explain_only_a_missing_failure(events, violates, verdict, exit_code):
+    run = _served_run(events, leader_event="became_leader", pattern="raft").events(
+        "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
+        " slowdown_needed=3"
+    )
+    expect = ExpectTable(verdict="fail", violates=violates)
+    result = _judge(run, expect, checks=[])
+    assert (result.verdict, result.exit_code) == (verdict, exit_code)
+    assert ("n2 waited 9 ms, and 5 ms can change the result" in result.why) == (exit_code == 4)
+
+
+LATE = "!runner messages_late mean_ns=700000 slowdown_needed=5"
+WHY_LATE = (
+    "The machine was busy: it delayed each message by 0.7 ms on average. Repeat with `chaosctl run --slowdown 5`."
+)
+
+
+def test_late_messages_hide_no_failed_check():
+    run = _served_run(NO_LEADER, leader_event="became_leader").events(LATE)
+    assert _judge(run, checks=["leader-in-the-end"]).verdict == "fail"
+
+
+ONE_STALL = "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=50e6 timeout_key=wait delays=[[1e9,60e6]]"
+RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=200e6"
+
+
+@pytest.mark.parametrize("pattern", ["raft", ""], ids=["pattern", "program"])
+@pytest.mark.parametrize("event", [ONE_STALL, LATE, RATE_NOT_KEPT], ids=["stall", "late", "rate"])
+@pytest.mark.parametrize(
+    ("metric", "bounds", "on_idle_machine", "on_busy_machine"),
+    [
+        ("availability", {"min": 0.1}, "pass", "unknown"),
+        ("availability", {"min": 0.99}, "fail", "unknown"),
+        ("takeover-time", {"max": 0.01}, "fail", "unknown"),
+        ("lost-writes", {"max": 0.4}, "fail", "fail"),
+        ("lost-writes", {"min": 0.4}, "pass", "pass"),
+        ("lost-writes", {"min": 0.6}, "fail", "unknown"),  # Delays may have hidden the bug.
+    ],
+)
+def test_a_disturbed_run_says_so_and_decides_no_threshold_on_times_or_rates(
+    *, metric, bounds, on_idle_machine, on_busy_machine, pattern, event
+):
+    expect = ExpectTable(thresholds=[Threshold(metric=metric, **bounds)])
+    measured = {metric: _metric(0.5)}
+
+    idle = _judge(_served_run(ONE_LEADER, pattern=pattern), expect, metrics=measured)
+    busy = _judge(_served_run(ONE_LEADER, pattern=pattern).events(event), expect, metrics=measured)
+
+    assert (idle.verdict, idle.disturbance) == (on_idle_machine, "")
+    assert busy.verdict == on_busy_machine
+    assert busy.disturbance
+    assert (busy.thresholds[0].why == busy.disturbance) == (on_busy_machine == "unknown")
+
+
+@pytest.mark.parametrize(("count", "length_ms", "verdict"), [(1, 60, "fail"), (1, 150, "unknown"), (9, 60, "unknown")])
+def test_a_timeout_that_is_only_assumed_tolerates_a_few_brief_stalls(count, length_ms, verdict):
+    delays = msgspec.json.encode([(number * 500 * MS, length_ms * MS) for number in range(count)]).decode()
+    busy = f"!runner machine_busy process=n2 delay_ns={length_ms * MS} timeout_ns={50 * MS} delays={delays}"
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.9)])
+    result = _judge(_served_run(ONE_LEADER).events(busy), expect, metrics={"availability": _metric(0.5)})
+    assert (result.verdict, bool(result.disturbance)) == (verdict, verdict == "unknown")
+
+
+@pytest.mark.parametrize(
+    ("check", "events"),
+    [
+        (QUORUM, "n1 became_leader term=1"),
+        ("learned-is-chosen", "n1 learned value=1"),
+        ("leases-disjoint", "n1 became_leader term=1"),
+    ],
+)
+def test_a_check_of_another_protocol_proves_nothing(check, events):
+    assert RecordingBuilder(events).check(check).valid == "unknown"
+
+
+def test_cause_ignores_the_details_of_a_run():
+    no_leader = _judge(_served_run(ONE_LEADER).fault_row("never", why="no node was leader"))
+    node_down = _judge(_served_run(ONE_LEADER).fault_row("never", why="n2 was down"))
+    assert no_leader.why != node_down.why
+    assert no_leader.cause == node_down.cause != ""
+
+
+def test_the_cause_of_a_failure_is_its_check():
+    assert _judge(_served_run(TWO_LEADERS)).cause == SAFETY

@@ -1,0 +1,30 @@
+"""Metrics of a split brain, from a run written by hand.
+
+Both sides of the split pay out of one account. `place` is the position that a node gave an entry, so two entries with
+one place conflict. The final statement lists the surviving entries as [number, signed amount]. Times are in ms.
+"""
+
+from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
+
+
+def withdraw(run: RunBuilder, *, at_ms: int, number: int, amount: int, place: int) -> None:
+    """Add an acknowledged withdrawal."""
+    run.call(at_ms, 5, f="withdraw", value={"number": number, "amount": amount, "place": place, "balance": 0})
+
+
+def test_account_metrics_count_acknowledged_entries():
+    run = RunBuilder(options={"opening": 100}, workload="account")
+    withdraw(run, at_ms=100, number=1, amount=60, place=1)
+    withdraw(run, at_ms=200, number=2, amount=30, place=2)
+    withdraw(run, at_ms=300, number=3, amount=50, place=2)
+    run.call(FINAL_READ_MS, 5, f="statement", value=[[1, -60], [3, -50]], final=True)
+
+    assert run.value("conflicting-writes") == 2  # Entries 2 and 3 have one place.
+    assert run.value("lost-writes") == 1  # The statement lacks entry 2.
+    assert run.value("overdrawn") == 60 + 30 + 50 - 100
+
+
+def test_a_run_without_an_account_has_no_such_metrics():
+    run = RunBuilder()
+    run.call(100, 5)
+    assert not {"conflicting-writes", "lost-writes", "overdrawn"} & set(run.metrics())

@@ -1,0 +1,219 @@
+"""Availability, latency, throughput and outages in scenarios whose right answer follows from arithmetic.
+
+In an open loop, operations are due at a fixed `rate`. In a closed loop, each client sends its next operation when the
+last one has ended. Times are in ms.
+"""
+
+import pytest
+
+from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.metrics.availability_windows import availability_windows
+from chaosctl.support.units import NS_PER_S
+from tests.analysis.metrics.run_builder import END_MS, RunBuilder
+
+DURATION_NS = 4 * NS_PER_S
+CRASH = '{ kind = "crash", target = "n1", at = "1s", restart_after = "2s" }'
+PAUSE = '{ kind = "pause", target = "n1", at = "1s", duration = "2s" }'
+SLOW_NETWORK = 'network.latency={distribution="constant", mean="10ms"}'
+UNAVAILABLE = "fail:temporarily-unavailable"
+
+
+def experiment_text(faults, workload='rate = 100, timeout = "100ms"', pattern="single", nodes=1):
+    """Return the TOML of an experiment of 4 s. `CRASH` and `PAUSE` each stop n1 for half of that time."""
+    return f"""
+name = "arithmetic"
+duration = "4s"
+system = {{ pattern = "{pattern}", nodes = {nodes} }}
+workload = {{ {workload} }}
+faults = [{faults}]
+"""
+
+
+def about(value, tolerance=0.02):
+    return pytest.approx(value, abs=tolerance)
+
+
+def call_every_100_ms(run, fails=lambda _ms: False, **call):
+    """Add operations that take 10 ms each. Ten failures in a row therefore span 0.91 s."""
+    for ms in range(0, END_MS, 100):
+        run.call(ms, 10, UNAVAILABLE if fails(ms) else "ok", **call)
+    return run
+
+
+# Availability and latency.
+
+
+@pytest.mark.parametrize("grace_s", [0.5, 4])
+def test_half_downtime_gives_half_availability(simulate, grace_s):
+    run = simulate(experiment_text(CRASH), overrides=[f"grace={grace_s}s"])
+    assert run.metric("availability") == about(0.5)
+    assert [run.metric("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
+    assert run.metric("throughput") == about(50, tolerance=2)
+    ok = [run.metric("operations", type="ok", phase=phase) for phase in ("before", "faults", "after", "all")]
+    assert ok[:3] == about([100, 0, 100 + 100 * grace_s], tolerance=4)
+    assert sum(ok[:3]) == ok[3]
+    assert run.metric("longest-unavailability") == about(2, tolerance=0.1)
+    assert run.metric("recovery-time") == 0
+
+
+def test_faults_do_not_change_the_request_schedule(simulate):
+    def request_schedule(faults):
+        calls = workload_calls(simulate(experiment_text(faults, nodes=3)).finished.recording)
+        return [(call.due_ns, call.invoked.node) for call in calls if call.due_ns < DURATION_NS]
+
+    assert request_schedule(PAUSE) == request_schedule("")
+    assert len(request_schedule("")) == 400
+
+
+def test_two_of_five_nodes_in_the_minority_leave_60_percent(simulate):
+    split = '{ kind = "partition", groups = [["n1", "n3"], ["rest"]], at = "1s", duration = "2s" }'
+    run = simulate(experiment_text(split, 'rate = 50, timeout = "500ms"', pattern="quorum-register", nodes=5))
+    assert run.metric("availability", phase="faults") == about(0.6)
+    assert [run.metric("availability", side=side) for side in ("majority", "minority")] == [1, 0]
+
+
+def test_the_first_election_is_no_outage(simulate):
+    run = simulate(experiment_text("", pattern="raft-election", nodes=3), overrides=["duration=1s"])
+    assert "fail" in run.outcomes("who-leads")
+    assert run.metric("availability") == 1
+
+
+def test_a_long_startup_counts_as_an_outage():
+    run = call_every_100_ms(RunBuilder(), fails=lambda ms: ms < 6000)
+    assert run.value("availability") == 2 / 8  # The last 2 s of a workload of 8 s.
+
+
+@pytest.mark.parametrize("clients", ["", ", clients = 5, max_clients = 5"])
+def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
+    """Half of the operations wait, evenly up to 2 s. So the slowest 5 % wait 1.8 s or more."""
+    run = simulate(experiment_text(PAUSE, f'rate = 100, timeout = "3s"{clients}'))
+    assert [run.metric(f"latency-{name}") for name in ("p95", "p99", "max")] == about([1800, 1960, 2000], tolerance=50)
+    assert run.metric("latency-p50", phase="faults") == about(1000, tolerance=100)
+    assert run.metric("availability") == 1
+    assert run.metric("availability", phase="faults") == 0
+    assert run.metric("operations", phase="faults", type="ok") == 0
+    assert run.metric("operations", phase="faults", type="after-fault") == about(200, tolerance=4)
+    assert run.metric("longest-unavailability") == about(2, tolerance=0.1)
+    assert run.metric("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
+
+
+def test_unsent_operations_are_unavailable(simulate):
+    run = simulate(experiment_text(CRASH, 'rate = 100, timeout = "100ms", clients = 1, max_clients = 1'))
+    assert sum(call.error == "not-sent" for call in workload_calls(run.finished.recording)) > 150
+    assert run.metric("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
+
+
+def test_an_overloaded_client_lowers_availability(simulate):
+    """Each operation takes 20 ms. In the 4 s and the 0.45 s that the last ones may wait, 222 of 400 are done."""
+    workload = 'rate = 100, timeout = "500ms", clients = 1, max_clients = 1'
+    run = simulate(experiment_text("", workload), overrides=["network.latency=10ms"])
+    assert run.metric("availability") == about(222 / 400)
+
+
+def test_a_silent_node_gets_one_increment_at_a_time(simulate):
+    """The first timeout holds about 6 increments, and each of the other 19 at most one. Unbounded, it would be 120."""
+    run = simulate(experiment_text(CRASH, 'kind = "counter", rate = 100, timeout = "100ms"', "eventual"))
+    assert run.outcomes("increment").count("info") < 35
+    assert run.metric("availability") == about(0.5)
+
+
+def test_closed_loop_weights_a_hang_by_its_duration(simulate):
+    run = simulate(experiment_text(CRASH, 'clients = 2, timeout = "100ms"'), overrides=[SLOW_NETWORK])
+    assert run.metric("availability") == about(0.5, tolerance=0.03)
+    assert run.metric("longest-unavailability") == about(2, tolerance=0.2)
+
+
+def test_closed_loop_weights_a_slow_answer_by_its_duration(simulate):
+    run = simulate(experiment_text(PAUSE, 'clients = 2, timeout = "3s"'), overrides=[SLOW_NETWORK])
+    assert run.metric("latency-p95") == about(2000, tolerance=50)
+
+
+def test_closed_loop_counts_an_operation_in_one_phase_only():
+    run = RunBuilder(is_closed_loop=True).call(0, 10).fault(1000, 1200).call(1100, 1000, "info:timeout")
+    counts = [value for value in run.metrics()["operations"].values if value.value and not value.f and not value.node]
+    assert {(value.phase, value.type) for value in counts if value.phase != "all"} == {
+        ("before", "ok"),
+        ("faults", "info"),
+    }
+
+
+def test_closed_loop_weights_refusals_by_their_duration():
+    run = RunBuilder(is_closed_loop=True).call(0, 900)
+    for ms in range(900, 1000):
+        run.call(ms, 1, UNAVAILABLE)
+    assert run.value("availability") == 0.9
+
+
+def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
+    run = simulate(experiment_text("", "rate = 50, burst = 5, options = { keys = 1, cas = 0.5, reads = 0.2 }"))
+    assert "fail" in run.outcomes("cas")
+    assert run.metric("availability") == 1
+
+
+def test_delayed_answers_count_as_available(simulate):
+    delay = '{ kind = "delay", amount = "100ms", at = "1s", duration = "2s" }'
+    run = simulate(experiment_text(delay, "rate = 50", nodes=2))
+    assert run.metric("latency-max") > 200
+    assert run.metric("availability", phase="faults") == 1
+    assert run.metric("longest-unavailability") == 0
+
+
+def test_the_gap_between_two_faults_is_no_fault():
+    run = call_every_100_ms(RunBuilder().fault(1000, 2000).fault(6000, 7000), fails=lambda ms: ms // 1000 in (1, 6))
+    assert [run.value("availability", phase=phase) for phase in ("faults", "after")] == [0, 1]
+    assert [window.share for window in availability_windows(run.recording, 5)] == [0.5, 1, 1, 0.5, 1]
+
+
+def test_final_reads_and_late_answers_do_not_raise_availability():
+    run = RunBuilder(timeout=0.5)
+    run.call(at_ms=0, took_ms=400)
+    run.call(at_ms=1000, took_ms=600)  # After the timeout.
+    run.call(at_ms=2000, took_ms=10, final=True)
+    assert run.value("availability") == 0.5
+    assert [run.value("operations", type=result) for result in ("ok", "late")] == [1, 1]
+
+
+# Outages and recovery.
+
+
+def test_idle_time_after_an_outage_does_not_count():
+    run = RunBuilder().call(0, 10).fault(1000, 1300).call(1200, 1000, "info:timeout").call(4000, 10)
+    assert run.value("longest-unavailability") == 1
+
+
+def test_late_answers_do_not_end_an_outage():
+    run = RunBuilder(timeout=0.5).call(0, 10)
+    for ms in range(1000, 3000, 100):
+        run.call(ms, 600)
+    assert run.value("longest-unavailability") == 2.4  # Until the timeout of the one that was due at 2.9 s.
+
+
+def test_reads_that_work_do_not_hide_an_outage_of_writes():
+    run = call_every_100_ms(RunBuilder(), f="read")
+    call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 4000, f="write")
+    assert run.value("longest-unavailability") == 2.91
+    assert run.value("longest-unavailability", f="read") == 0
+
+
+def test_outages_of_two_partitions_are_not_added_up():
+    run = call_every_100_ms(RunBuilder(), node="n2")
+    for start_ms in (1000, 5000):
+        run.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
+    call_every_100_ms(run, fails=lambda ms: ms // 1000 in (1, 5))
+    assert run.value("longest-unavailability") == 0.91
+
+
+def test_an_outage_can_outlast_its_partition():
+    run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
+    call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 5000, node="n2")
+    assert run.value("longest-unavailability") == 3.91
+    assert run.value("longest-unavailability", phase="faults") == 1
+
+
+@pytest.mark.parametrize(("last_failure_ms", "is_lower_bound"), [(3500, False), (END_MS - 100, True)])
+def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure_ms, is_lower_bound):
+    run = call_every_100_ms(RunBuilder().fault(1000, 2000), node="n2")
+    call_every_100_ms(run, fails=lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
+    call_every_100_ms(run, fails=lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
+    row = run.metric("recovery-time")
+    assert (row.value, row.is_lower_bound) == ((last_failure_ms - 2000) / 1000, is_lower_bound)

@@ -1,0 +1,89 @@
+"""Consistency metrics of replicated stores, on histories small enough to check by hand.
+
+Siblings are concurrent values that one read returns together. Times are in ms.
+"""
+
+import pytest
+
+from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
+
+
+class Store(RunBuilder):
+    """A run on one key: `write(0, 1).read(20, 1)` writes 1 at 0 ms and reads it at 20 ms. Each takes 10 ms."""
+
+    def __init__(self):
+        super().__init__(workload="key-value")
+
+    def call(self, *args, **row_fields):
+        super().call(*args, **row_fields)
+        for index, row in enumerate(self.recording.operations):  # As a recorder numbers them: in order of time.
+            row.index = index
+        return self
+
+    def write(self, at_ms, value, took_ms=10, outcome="ok", **row_fields):
+        return self.call(at_ms, took_ms, outcome, f="write", value=[0, value], **row_fields)
+
+    def read(self, at_ms, value, **row_fields):
+        return self.call(at_ms, 10, "ok", f="read", value=[0, value], **row_fields)
+
+    def report_replacement(self, at_ms, value, *, seen):
+        """Report that `value` replaced the values that its writer had seen."""
+        return self.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=seen)
+
+
+@pytest.mark.parametrize(
+    ("store", "stale_share"),
+    [
+        pytest.param(Store().write(0, 1).read(20, 1), 0, id="the newest value"),
+        pytest.param(Store().write(0, 1).read(20, None), 1, id="the initial value"),
+        pytest.param(Store().write(0, 1).read(5, None), 0, id="before the acknowledgement"),
+        pytest.param(Store().write(0, 1).write(20, 2).read(40, 1), 1, id="an overwritten value"),
+        pytest.param(Store().write(0, 1, took_ms=30).write(20, 2, took_ms=30).read(60, 1), 0, id="concurrent writes"),
+        pytest.param(
+            Store().write(0, 1, outcome="info:net-timeout").write(20, 2).read(40, 1),
+            0,
+            id="an indeterminate write may take effect late",
+        ),
+        pytest.param(Store().write(0, 1).write(20, 2, outcome="fail:x").read(40, 1), 0, id="the overwrite failed"),
+        pytest.param(Store().write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0, id="an old sibling"),
+    ],
+)
+def test_a_read_is_stale_only_after_an_acknowledged_overwrite(store, stale_share):
+    assert store.value("stale-reads") == stale_share
+
+
+def test_siblings_are_counted_in_one_answer():
+    assert Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
+
+
+def test_write_is_lost_if_the_final_writer_had_not_seen_it():
+    store = Store().write(0, 1).write(20, 2).write(20, 3).read(FINAL_READ_MS, 3, final=True)
+    store.report_replacement(0, 1, seen=[None]).report_replacement(20, 2, seen=[1]).report_replacement(20, 3, seen=[1])
+    assert store.value("lost-writes") == 1  # The writer of 3 saw 1, but not 2.
+
+
+def test_siblings_lose_nothing():
+    store = Store().write(0, 1).write(0, 2).read(FINAL_READ_MS, {"siblings": [1, 2]}, final=True)
+    assert store.report_replacement(0, 1, seen=[]).report_replacement(0, 2, seen=[]).value("lost-writes") == 0
+
+
+def test_acknowledged_writes_that_an_old_primary_discards_are_lost():
+    store = Store().write(0, 1).write(20, 2).write(40, 3).write(60, 4, outcome="info:net-timeout")
+    for number in (1, 2, 3, 4):
+        store.event(20 * number - 15, "n1", "sequenced", sequence=number, key=0, value=number)
+    store.event(500, "n1", "discarded", base=1).write(600, 5).read(FINAL_READ_MS, 5, final=True)
+    assert store.value("lost-writes") == 2  # The backup had 1, and 4 was not acknowledged.
+
+
+def test_history_order_breaks_ties_in_time():
+    store = Store().write(0, 1, process=9).write(10, 2, process=9).read(40, 1)
+    assert store.value("stale-reads") == 1
+
+
+def test_unrelated_events_with_the_same_names_are_ignored():
+    store = Store().fault(100, 200, kind="partition").write(0, 1).read(FINAL_READ_MS, 1, final=True)
+    for name in ("discarded", "stored", "replaced"):
+        store.event(150, "n1", name, role="theirs", values=3)
+    assert store.value("convergence-time") is None
+    assert store.value("lost-writes") == 0
+    assert Store().event(150, "n1", "discarded", role="server", writes=1).value("lost-writes") is None

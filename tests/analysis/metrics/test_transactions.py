@@ -1,0 +1,134 @@
+"""Metrics of transactions: convergence time, fractured and dirty reads, redeliveries, time in doubt, and aborts.
+
+The transfer g commits in steps, and `g/back` compensates it. An audit reads balances. It is fractured if it sees only
+a part of g, and also dirty if that part is compensated later. Times are in ms.
+"""
+
+import pytest
+
+from tests.analysis.metrics.run_builder import END_MS, RunBuilder
+
+TWO_STEPS = [(1000, "n1", "g"), (1400, "n2", "g")]
+COMPENSATED = [(1000, "n1", "g"), (1400, "n1", "g/back")]
+
+
+def run_with_commits(commits: list[tuple[int, str, str]], participants: tuple[str, ...] = ()) -> RunBuilder:
+    """Return a run with these commits, each given as (time in ms, node, transaction ID)."""
+    run = RunBuilder()
+    if participants:
+        run.event(900, "n3", "began", gid="g", participants=list(participants))
+    for at_ms, node, gid in commits:
+        run.event(at_ms, node, "committed", gid=gid)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("commits", "participants", "seconds"),
+    [
+        (TWO_STEPS, (), 0.4),
+        (COMPENSATED, (), 0.4),
+        ([*TWO_STEPS, (1800, "n3", "g/damage")], (), 0.4),  # Injected damage is not part of the transfer.
+        (TWO_STEPS[:1], (), 0),  # On one node: never half done.
+        (TWO_STEPS[:1], ("n1", "n2"), 9.0),  # To the end of the run.
+    ],
+)
+def test_a_transfer_is_half_done_from_its_first_commit_to_its_last(commits, participants, seconds):
+    assert run_with_commits(commits, participants).value("convergence-time") == seconds
+
+
+@pytest.mark.parametrize(
+    ("commits", "audit_ms", "fractured", "dirty"),
+    [
+        (TWO_STEPS, 1100, 1, 0),
+        (TWO_STEPS, 1500, 0, 0),  # After both commits.
+        (TWO_STEPS, 900, 0, 0),  # Before both commits.
+        (COMPENSATED, 1100, 1, 1),
+        (COMPENSATED, 1500, 0, 0),
+    ],
+)
+def test_a_partial_read_is_fractured_and_dirty_if_compensated(commits, audit_ms, fractured, dirty):
+    run = run_with_commits(commits).call(audit_ms, 10, f="audit", node="n1").call(5000, 10, f="audit")
+    assert (run.value("fractured-reads"), run.value("dirty-reads")) == (fractured / 2, dirty / 2)
+
+
+def test_redeliveries_duplicates_and_dead_letters_are_counted():
+    run = RunBuilder().event(100, "n1", "message_stored", message="g").event(110, "n1", "checked", gid="g")
+    run.event(120, "n1", "redelivered", message="g", nth=1).event(130, "n2", "absorbed", gid="g")
+    run.event(140, "n1", "redelivered", message="g", nth=2).event(150, "n1", "dead_lettered", message="g")
+    run.event(160, "n1", "message_stored", message="h").event(170, "n1", "message_done", message="h")
+    names = ("redeliveries", "duplicates-absorbed", "dead-letters")
+    assert [run.value(name) for name in names] == [2, 1, 1]
+
+
+@pytest.mark.parametrize("name", ["redeliveries", "dead-letters"])
+def test_message_metrics_need_messages(name):
+    assert run_with_commits(TWO_STEPS).value(name) is None
+
+
+def test_repair_time_runs_from_the_damage_to_its_repair():
+    run = RunBuilder().event(1000, "n2", "damaged", gid="g", kind="missing")
+    run.event(1500, "n1", "repaired", gid="g", kind="missing")
+    assert run.value("convergence-time") == 0.5
+    run.event(2000, "n2", "damaged", gid="h", kind="amount")
+    assert run.value("convergence-time") == 8.0
+
+
+# Time in doubt, and aborts.
+
+
+def participant_run(*events):
+    """Return a run of transactions. Events are (time in ms, node, name, transaction ID)."""
+    run = RunBuilder()
+    for at_ms, node, event, gid in events:
+        run.event(at_ms, node, event, role="resource-manager", gid=gid, effects={})
+    return run
+
+
+def test_a_participant_is_in_doubt_from_prepared_to_its_end():
+    run = participant_run((10, "n1", "prepared", "a"), (20, "n2", "prepared", "a"), (40, "n1", "committed", "a"))
+    run.event(520, "n2", "committed", gid="a").event(600, "n2", "committed", gid="a")
+    metric = run.metric("in-doubt-time")
+    assert (metric.value, metric.samples, metric.extra) == (0.5, 2, {"total": 0.53})
+
+
+def test_unresolved_doubt_lasts_at_least_to_the_end():
+    metric = participant_run((END_MS - 9000, "n1", "prepared", "a")).metric("in-doubt-time")
+    assert (metric.value, metric.is_lower_bound) == (9.0, True)
+
+
+def test_abort_rate_counts_each_transaction_once():
+    run = RunBuilder()
+    for at_ms, gid, decision in ((10, "a", "commit"), (20, "b", "abort"), (30, "a", "commit"), (40, "c", "commit")):
+        run.event(at_ms, "n1", "decided", gid=gid, decision=decision)
+    assert run.value("abort-rate") == pytest.approx(1 / 3)
+
+
+def shares_by_cause(run):
+    """Return the share of each cause over the whole run."""
+    values = run.metrics()["abort-rate"].values
+    return {metric.type: metric.value for metric in values if metric.phase == "all" and metric.extra}
+
+
+@pytest.mark.parametrize(
+    ("events", "cause"),
+    [
+        ([("decided", "abort", "lock-timeout"), ("presumed", "abort", "coordinator-recovery")], "lock-timeout"),
+        ([("presumed", "abort", "coordinator-recovery"), ("decided", "commit", "")], None),  # The decision counts.
+        ([("heuristic_decision", "abort", "heuristic-decision"), ("decided", "commit", "")], None),
+        ([("heuristic_decision", "abort", "heuristic-decision"), ("presumed", "abort", "x")], "heuristic-decision"),
+        ([("decided", "commit", ""), ("refused", "", "business-refusal")], "business-refusal"),  # Compensated.
+        ([("decided", "abort", None)], "untold"),
+    ],
+)
+def test_abort_cause_comes_from_the_decision_or_else_the_first_abort(events, cause):
+    """Each event is (name, decision, cause). One other transaction commits, so an abort has the share 0.5."""
+    run = RunBuilder().event(5, "n1", "decided", gid="other", decision="commit")
+    for event, decision, reported_cause in events:
+        fields = {} if reported_cause is None else {"cause": reported_cause}
+        run.event(10, "n1", event, gid="g", decision=decision, **fields)
+    assert shares_by_cause(run) == ({cause: 0.5} if cause else {})
+
+
+def test_abort_rate_ignores_consensus_decisions():
+    run = RunBuilder().event(5, "n1", "decided", slot=0, value=7)
+    assert "abort-rate" not in run.metrics()

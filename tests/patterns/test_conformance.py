@@ -1,0 +1,65 @@
+"""Every experiment ends as its file expects, in both runtimes.
+
+`make test` simulates one experiment per pattern. CI adds a third of the others, and a sample on processes. `make
+conformance` simulates the rest, and runs all of them on processes.
+"""
+
+import tomllib
+
+import pytest
+
+from chaosctl.experiment import library
+from chaosctl.services.backends import BACKEND_SERVERS
+from tests.conftest import EXPERIMENTS, IS_FULL, text_of
+from tests.services.backends.conftest import need
+
+BUILT_IN = set(library.experiment_names())
+
+SAMPLE = [
+    "paxos/minority-partition",
+    "raft-election/half-quorum",
+    "raft-election/leader-crash",
+    "two-phase-commit/log-after-send",
+]
+"""CI runs these on processes: a crash, a partition and two expected failures."""
+
+
+HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
+"""These take many seconds each, and lighter experiments cover their patterns in CI."""
+
+
+def runtimes_of(name: str) -> list[str]:
+    """Return the runtimes that an experiment's file allows."""
+    expect = tomllib.loads(text_of(name)).get("expect", {})
+    return expect.get("runtimes", ["processes", "simulation"])
+
+
+def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
+    if name in BUILT_IN and library.is_starting_point(name):
+        return []
+    return [pytest.mark.thorough if name in BUILT_IN - HEAVY and number % 3 == 0 else pytest.mark.conformance]
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=_marks(number, name))
+        for number, name in enumerate(EXPERIMENTS)
+        if "simulation" in runtimes_of(name)
+    ],
+)
+def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
+    run = simulate(name)
+    assert run.as_expected, run.why
+
+
+@pytest.mark.scaled
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.parametrize("name", EXPERIMENTS if IS_FULL else SAMPLE)
+def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
+    if "processes" not in runtimes_of(name):
+        pytest.skip("the experiment runs only in simulation")
+    need(*(kind for kind in BACKEND_SERVERS if f'"{kind}"' in text_of(name)))
+    run = on_processes(name)
+    assert run.as_expected, run.why

@@ -1,0 +1,72 @@
+"""The example nodes, correct and broken, get the verdicts that their experiment files expect.
+
+CI runs each program in one of its two languages, in turn; `make conformance` in both.
+"""
+
+import re
+import shutil
+import tomllib
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from tests.conftest import IS_FULL, is_as_expected
+from tests.runner.whole_program import Program
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
+EXPERIMENT_FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
+GUIDE = (EXAMPLES.parent / "docs" / "maelstrom-node.md").read_text("utf-8")
+
+DOCUMENTED_CHALLENGES = re.findall(r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", GUIDE, re.MULTILINE)
+CHALLENGES = dict(sorted(DOCUMENTED_CHALLENGES, key=lambda challenge: "--nemesis" in challenge[1]))
+"""The documented Gossip Glomers options for each workload. Of two challenges, the one with faults counts."""
+
+PROGRAMS = [
+    (workload, path)
+    for workload in CHALLENGES
+    for path in sorted(EXAMPLES.glob("echo*.*" if workload == "echo" else f"{workload}/*"))
+    if path.suffix in (".py", ".js")
+]
+
+
+def pick_one_language_per_program():
+    """Return one file of each program: the first in JavaScript, the next in Python, and so on."""
+    programs = [list(files) for _, files in groupby(EXPERIMENT_FILES, lambda path: re.sub("-(js|py)$", "", path.stem))]
+    return [files[number % len(files)] for number, files in enumerate(programs)]
+
+
+@pytest.mark.scaled
+@pytest.mark.thorough
+@pytest.mark.processes
+def test_every_example_ends_as_its_file_expects(tmp_path):
+    assert len(EXPERIMENT_FILES) == 20
+    files = EXPERIMENT_FILES if IS_FULL else pick_one_language_per_program()
+    files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
+    verdicts = Program(tmp_path).run_all(files)
+
+    unexpected = {}
+    for path, verdict in verdicts.items():
+        if not is_as_expected(verdict, tomllib.loads(path.read_text("utf-8"))["expect"].get("violates", ())):
+            unexpected[path.stem] = verdict.why
+    assert unexpected == {}
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize(("workload", "program"), PROGRAMS, ids=lambda value: getattr(value, "name", value))
+def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp_path):
+    is_broken = "broken" in program.read_text("utf-8")
+    options = CHALLENGES[workload].split()
+    if workload == "unique-ids" and is_broken:
+        options[-1] += ",kill"  # Its bug shows only after a restart.
+    verdict = Program(tmp_path).verdict_of("test", "-w", workload, "--bin", str(program), *options)
+    expected = "fail" if is_broken else "pass"
+    assert is_as_expected(replace(verdict, expected=expected, as_expected=verdict.verdict == expected)), verdict.why
+
+
+def test_each_challenge_has_a_right_and_a_wrong_program_in_two_languages():
+    variants = {(workload, path.suffix, "broken" in path.read_text("utf-8")) for workload, path in PROGRAMS}
+    assert len(variants) == 4 * len(CHALLENGES) == 24

@@ -1,0 +1,40 @@
+"""A real Redis server for tests, which they can kill and start again over its data."""
+
+import subprocess
+from contextlib import contextmanager
+
+from chaosctl.services.backends.launch import create_server, is_serving
+from tests.services.backends.conftest import need
+from tests.waiting import wait_until
+
+
+class RedisProcess:
+    """The server keeps its data and its Unix socket in `folder`."""
+
+    def __init__(self, folder, sync):
+        self.folder = folder
+        self.process = None
+        self._backend = create_server("redis", folder, str(folder), sync=sync)
+
+    def start(self):
+        """Start the server, and wait until it answers."""
+        (command,) = self._backend.start()
+        self.process = subprocess.Popen(command, cwd=self.folder, stderr=subprocess.DEVNULL)
+        wait_until(lambda: is_serving(self._backend))
+
+    def kill(self):
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+
+
+@contextmanager
+def running_redis(tmp_path, *, survives_kill):
+    """Yield a started server. Its data is in an append-only file if it `survives_kill`, and otherwise in memory."""
+    need("redis")
+    server = RedisProcess(tmp_path / "data", sync="everysec" if survives_kill else "default")
+    try:
+        server.start()
+        yield server
+    finally:
+        server.kill()

@@ -1,0 +1,88 @@
+"""Runs with Redis as the broker: acknowledged messages survive a crash, or a check fails.
+
+Each experiment states its expected verdict in its own file, so most tests only run it and assert `as_expected`.
+"""
+
+import pytest
+
+from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.support.errors import BadInput, ExitCode, MissingRequirement
+from tests.conftest import fails_given_time, text_of
+from tests.services.backends.conftest import need
+
+pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+
+CONFORMANCE_ONLY = pytest.mark.conformance
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "redis-append-only",
+        pytest.param("redis-relay-crash", marks=CONFORMANCE_ONLY),
+        pytest.param("redis-order", marks=CONFORMANCE_ONLY),
+    ],
+)
+def test_a_persistent_broker_delivers_despite_faults(name, on_processes):
+    need("redis")
+    run = on_processes(f"outbox/{name}")
+    assert run.as_expected, run.why
+
+
+def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processes):
+    need("redis")
+    run = on_processes("outbox/redis-snapshots")
+    assert run.as_expected, run.why
+    assert run.violated <= {"acknowledged-messages"}
+    assert fails_given_time("acknowledged-messages", run.finished.recording)
+    assert 0 < run.metric("lost-writes") <= len(run.events("repaired"))
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "redis-append-only",
+        pytest.param("redis-snapshots", marks=CONFORMANCE_ONLY),
+        pytest.param("redis-order", marks=CONFORMANCE_ONLY),
+    ],
+)
+def test_half_messages_are_as_durable_as_redis_is_configured(name, on_processes):
+    """A half message is one that the broker holds back until its producer commits."""
+    need("redis")
+    run = on_processes(f"message-transaction/{name}")
+    assert run.as_expected, run.why
+
+
+def test_a_dead_letter_does_not_count_as_lost(on_processes):
+    need("redis")
+    overrides = [
+        'system.options.broker="redis"',
+        'system.options.broker_sync="everysec"',
+        'expect.checks=["acknowledged-messages"]',
+        "workload.rate=20",  # Few orders and much time, so that a slow machine gets to the last redelivery too.
+        "system.options.customers=2",
+        "workload.options.customers=2",
+        "grace=10s",
+    ]
+
+    run = on_processes("message-transaction/order-unpaid", overrides=overrides)
+
+    assert run.as_expected, run.why
+    assert run.events("dead_lettered")
+    assert run.finished.verdict.checks["acknowledged-messages"].valid == "unknown"
+
+
+@pytest.mark.usefixtures("nothing_installed")
+def test_a_missing_broker_names_its_package(on_processes):
+    with pytest.raises(
+        MissingRequirement, match=r"unknown, not run: redis is not installed\. Run: apt-get install redis-server"
+    ) as missing:
+        on_processes("outbox/redis-append-only")
+    assert missing.value.exit_code == ExitCode.UNKNOWN
+
+
+def test_a_misspelt_broker_gets_one_error_with_a_suggestion():
+    with pytest.raises(BadInput, match=r'not "rediss"\. Did you mean "redis"') as raised:
+        load(text_of("outbox/redis-append-only"), catalogue(), overrides=["system.options.broker=rediss"])
+    assert len(raised.value.diagnostics) == 1

@@ -1,0 +1,126 @@
+"""The Redis Streams client delivers each message until it is acknowledged, also across a crash of Redis."""
+
+import os
+import signal
+import time
+
+import pytest
+
+from chaosctl.services.backends.connection import ConnectionLost
+from chaosctl.services.backends.redis import REDELIVER_MS, RedisStreams
+from tests.services.backends.redis_process import running_redis
+
+pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+
+PAST_REDELIVERY_S = 1.2 * REDELIVER_MS / 1000
+
+MAX_CALL_S = 60
+"""Far above the client's timeout, so that a slow machine passes."""
+
+FETCH_ROUNDS = 3
+"""More than one, so that a message which comes twice or late is noticed."""
+
+
+class Queue:
+    """One queue, through a connection of its own."""
+
+    def __init__(self, server, name="orders"):
+        self._name = name
+        self._client = RedisStreams(str(server.folder))
+        self._connection = self._client.connect()
+
+    def create(self):
+        self._client.create_queue(self._connection, self._name)
+
+    def publish(self, payload):
+        self._client.publish(self._connection, self._name, name=payload.decode(), payload=payload)
+
+    def fetch(self):
+        return self._client.fetch(self._connection, self._name)
+
+    def acknowledge(self, delivery):
+        self._client.acknowledge(self._connection, self._name, delivery.entry_id)
+
+    def fetch_payloads(self):
+        """Return all payloads that arrive within a few fetches, without acknowledging them.
+
+        If a slow machine takes so long that a redelivery is due, each payload counts once.
+        """
+        started_s = time.monotonic()
+        payloads = [delivery.payload for _ in range(FETCH_ROUNDS) for delivery in self.fetch()]
+        is_redelivery_due = time.monotonic() - started_s >= REDELIVER_MS / 1000
+        return list(dict.fromkeys(payloads)) if is_redelivery_due else payloads
+
+
+@pytest.fixture
+def server(tmp_path):
+    with running_redis(tmp_path, survives_kill=True) as server:
+        yield server
+
+
+def test_a_message_is_delivered_until_it_is_acknowledged_and_then_no_more(server):
+    queue = Queue(server)
+    queue.create()
+    queue.create()  # As its consumer does after each restart.
+    queue.publish(b"one")
+    assert queue.fetch_payloads() == [b"one"]
+
+    time.sleep(PAST_REDELIVERY_S)
+    (redelivery,) = queue.fetch()
+    assert redelivery.payload == b"one"
+
+    queue.acknowledge(redelivery)
+    time.sleep(PAST_REDELIVERY_S)
+    assert queue.fetch_payloads() == []
+
+
+def test_queues_are_separate_and_ordered(server):
+    orders = Queue(server, "orders")
+    refunds = Queue(server, "refunds")
+    orders.create()
+    refunds.create()
+
+    for payload in (b"first", b"second", b"third"):
+        orders.publish(payload)
+    refunds.publish(b"other")
+
+    assert orders.fetch_payloads() == [b"first", b"second", b"third"]
+
+
+def test_published_messages_survive_a_crash(server):
+    queue = Queue(server)
+    queue.publish(b"before")
+
+    server.kill()
+    with pytest.raises(ConnectionLost):
+        queue.publish(b"while down")
+    server.start()
+
+    queue = Queue(server)
+    queue.create()
+    assert queue.fetch_payloads() == [b"before"]
+
+
+def test_a_call_to_a_paused_broker_times_out(server):
+    queue = Queue(server)
+    queue.create()
+    os.kill(server.process.pid, signal.SIGSTOP)
+    # Threads stop one by one, so an immediate request could still be answered.
+    os.waitid(os.P_PID, server.process.pid, os.WSTOPPED | os.WNOWAIT)
+
+    started_s = time.monotonic()
+    with pytest.raises(ConnectionLost):
+        queue.publish(b"one")
+    assert time.monotonic() - started_s < MAX_CALL_S
+
+
+def test_a_lost_consumer_group_is_created_again(tmp_path):
+    with running_redis(tmp_path, survives_kill=False) as server:
+        Queue(server).publish(b"lost")
+        server.kill()
+        server.start()
+
+        queue = Queue(server)
+        assert queue.fetch_payloads() == []
+        queue.publish(b"after")
+        assert queue.fetch_payloads() == [b"after"]

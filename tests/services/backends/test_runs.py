@@ -1,0 +1,87 @@
+"""Two-phase commit on real database servers gives the expected verdicts, and leaves no server running.
+
+Each experiment states its expected verdict in its own file, so most tests only run it and assert `as_expected`.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.support.errors import ExitCode, MissingRequirement
+from tests.conftest import EXPERIMENTS
+from tests.services.backends.conftest import need
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+
+ORDINARY_UID = 1000
+
+
+@pytest.mark.parametrize("name", ["postgresql-deadlock", "mixed-server-crash"])
+def test_two_phase_commit_on_real_databases_ends_as_on_the_embedded_one(name, on_processes):
+    need("postgresql", "mariadb")
+    run = on_processes(f"two-phase-commit/{name}")
+    assert run.as_expected, run.why
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param("postgresql-fifty-one", marks=pytest.mark.conformance), "postgresql-disconnect"]
+)
+def test_database_errors_abort_with_participant_error(name, on_processes):
+    need("postgresql")
+    run = on_processes(f"two-phase-commit/{name}")
+    assert run.as_expected, run.why
+
+    rows_by_cause = [row for row in run.finished.metrics["abort-rate"].values if row.phase == "all" and row.extra]
+    rate_by_cause = {row.type: row.value for row in rows_by_cause}
+    assert rate_by_cause["participant-error"] > 0
+    assert sum(rate_by_cause.values()) == pytest.approx(run.metric("abort-rate"))
+
+
+@pytest.mark.usefixtures("nothing_installed")
+def test_a_missing_server_names_its_package(on_processes):
+    with pytest.raises(
+        MissingRequirement, match=r"unknown, not run: postgresql is not installed\. Run: apt-get install postgresql"
+    ) as missing:
+        on_processes("two-phase-commit/postgresql-manager-crash")
+    assert missing.value.exit_code == ExitCode.UNKNOWN
+
+
+def test_a_full_disk_fault_needs_root(on_processes, monkeypatch):
+    need("postgresql")
+    monkeypatch.setattr(os, "geteuid", lambda: ORDINARY_UID)
+    with pytest.raises(MissingRequirement, match="unknown, not run: only root on Linux can fill a server's disk"):
+        on_processes("two-phase-commit/postgresql-disk-full")
+
+
+def test_no_server_outlives_a_chaosctl_that_is_killed(tmp_path):
+    need("postgresql")
+    experiment = EXPERIMENTS["two-phase-commit/postgresql-manager-crash"]
+    command = [sys.executable, "-m", "chaosctl", "run", str(experiment), "--results", str(tmp_path)]
+    server_count = 2  # One for each resource manager.
+    runner = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    wait_until(
+        lambda: len(find_postgres_servers(tmp_path)) == server_count and any(tmp_path.glob("*/*/nodes/*/data/*"))
+    )
+
+    runner.send_signal(signal.SIGKILL)
+    runner.wait()
+
+    wait_until(lambda: not find_postgres_servers(tmp_path))
+
+
+def find_postgres_servers(folder):
+    """Return the main PostgreSQL processes whose data is in `folder`. Their children exit with them."""
+    processes = []
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        try:
+            command = path.read_bytes().split(b"\0")
+        except OSError:
+            continue
+        if any(os.fsencode(folder) in word for word in command) and b"-D" in command:
+            processes.append(path)
+    return processes

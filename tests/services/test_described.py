@@ -1,0 +1,172 @@
+"""Systems that a `System` subclass describes: the built-in ones on real servers, and one from a user's file.
+
+Built-in experiments such as "etcd/partition" reproduce published findings, and state their own expected verdict.
+The later tests start no server: they check the errors for a system that is missing or wrongly configured.
+"""
+
+import os
+import re
+import uuid
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.experiment import library
+from chaosctl.experiment.load import load
+from chaosctl.experiment.service import transport_of
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import BadInput, MissingRequirement
+from tests.conftest import HANG_TIMEOUT_S, Run
+from tests.runner.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+STANDALONE_REDIS = EXAMPLES / "redis" / "alone.toml"
+
+EVERY_FAULT = (
+    '{ kind = "partition", shape = "isolate", target = "leader", at = "1s", duration = "2s" }',
+    '{ kind = "partition", shape = "one-way", from = "n1", to = "rest", at = "4s", duration = "1s" }',
+    '{ kind = "partition", shape = "bridge", target = "n2", at = "6s", duration = "1s" }',
+    '{ kind = "crash", target = "leader", at = "8s", restart_after = "1s" }',
+    '{ kind = "pause", target = "leader", at = "11s", duration = "1500ms" }',
+    '{ kind = "delay", amount = "20ms", at = "14s", duration = "1s" }',
+    '{ kind = "bandwidth", bytes_per_second = 100000, at = "16s", duration = "1s" }',
+    '{ kind = "reset", target = "leader", at = "17100ms", duration = "500ms" }',
+    '{ kind = "crash", target = "all", at = "18s", restart_after = "100ms" }',
+)
+
+
+@pytest.fixture
+def run_file(tmp_path, monkeypatch):
+    """Run a file on real servers, and check that it leaves no process. Skip if they are missing, except in CI."""
+    mark = uuid.uuid4().hex
+    monkeypatch.setenv(MARK_VARIABLE, mark)
+
+    def run(path, *overrides):
+        overrides = (f"system.service.start_timeout={HANG_TIMEOUT_S}s", *overrides)
+        try:
+            plan = load_plan(path, seed=1, overrides=overrides, simulate=False)
+        except BadInput as missing:
+            is_server_unavailable = re.search("is (not )?installed", str(missing))  # It is missing, or too old.
+            if not is_server_unavailable or os.environ.get("CHAOSCTL_SERVERS") == "required":
+                raise
+            pytest.skip(str(missing))
+        try:
+            return Run(run_one(plan, tmp_path, simulate=False))
+        except MissingRequirement as missing:  # A container may forbid to mount disks.
+            pytest.skip(str(missing))
+
+    yield run
+    assert wait_for_leftovers(mark) == []
+
+
+EXPERIMENTS_IN_CI = ("etcd/partition", "redis-sentinel/power-cut")
+SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in catalogue().systems]
+
+
+def suite_of(experiment):
+    """Return the mark that decides when an experiment runs: most take too long for CI."""
+    return pytest.mark.thorough if experiment in EXPERIMENTS_IN_CI else pytest.mark.conformance
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("name", [pytest.param(name, marks=suite_of(name)) for name in SYSTEM_EXPERIMENTS])
+def test_a_real_system_ends_as_published(run_file, name):
+    run = run_file(library.find_experiment(name))
+    assert run.as_expected, run.why
+    report = CliRunner().invoke(app, ["report", str(run.finished.folder)]).stdout
+    assert f"{name.partition('/')[0]} {run.finished.plan.system_class.version()}" in report
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["mariadb", "postgresql"])
+def test_a_database_is_serializable_through_a_crash(run_file, name):
+    crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
+    run = run_file(library.find_experiment(f"{name}/serializable"), crash)
+    assert run.as_expected, run.why
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize("network", ["streams", "packets"])
+def test_etcd_is_linearizable_under_every_fault(run_file, network):
+    if network == "packets" and (refused := why_namespaces_are_forbidden()):
+        pytest.skip(refused)
+    overrides = ("duration=20s", f"faults=[{', '.join(EVERY_FAULT)}]", f"system.service.network={network}")
+    run = run_file(library.find_experiment("etcd/partition"), *overrides)
+    assert run.as_expected, run.why
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
+    assert run_file(STANDALONE_REDIS).violated == {"linearizable"}
+
+
+def test_only_packet_faults_need_namespaces(monkeypatch):
+    monkeypatch.setattr(
+        "chaosctl.cli.programs.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
+    )
+    store = EXAMPLES / "kvd" / "majority.toml"
+    loss = 'faults=[{ kind = "loss" }]'
+
+    assert transport_of(load_plan(store, seed=1, overrides=(), simulate=False).experiment) == "streams"
+    with pytest.raises(BadInput, match=r"faults\[0\]\.kind: .* Run: sudo sysctl"):
+        load_plan(store, seed=1, overrides=(loss,), simulate=False)
+
+
+def test_a_missing_server_names_its_package(monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(BadInput, match=r"etcd is not installed\. Run: apt-get install etcd-server"):
+        load_plan(library.find_experiment("etcd/partition"), seed=1, overrides=(), simulate=False)
+
+
+def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path):
+    server = tmp_path / "nats-server"
+    server.write_text("#!/bin/sh\necho nats-server: v2.9.10")
+    server.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(BadInput, match=r"options\.sync_interval: needs nats-server 2\.10 or newer, but 2\.9\.10 is"):
+        load_plan(library.find_experiment("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
+    server.write_text("#!/bin/sh\necho nats-server: v2.10.0")
+    load_plan(library.find_experiment("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
+
+
+@pytest.mark.parametrize(
+    ("service", "other_tables", "message"),
+    [
+        ('kind = "ectd"', "", 'Did you mean "etcd"?'),
+        ('kind = "mine.py"', "", "no such file: "),
+        ('kind = "etcd"\nready = "http://{listen:1}/"', "", "cannot stand beside `kind`"),
+        ('kind = "etcd"\noptions = { serialisable = true }', "", 'Did you mean "serializable"?'),
+        ('kind = "etcd"', '[workload]\nkind = "bank"', "Valid: key-value and lock"),
+        ('kind = "rabbitmq"\nnetwork = "streams"', "", 'must be "packets" for this system'),
+        ('kind = "etcd"\nnetwork = "streams"', '[[faults]]\nkind = "loss"', 'needs network = "packets"'),
+        ('kind = "etcd"', '[[faults]]\nkind = "duplicate"\nmessage = "write"', "would have to do them twice"),
+    ],
+)
+def test_an_invalid_system_gets_one_helpful_error(service, other_tables, message):
+    text = f'name = "mine"\nduration = "12s"\n[system.service]\n{service}\n{other_tables}\n'
+    with pytest.raises(BadInput) as raised:
+        load(text, catalogue())
+    assert message in str(raised.value)
+    assert len(raised.value.diagnostics) == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("import no_such_module", "ModuleNotFoundError"),
+        ("x = 1", "must have one class"),
+        ("from chaosctl.services.servers.system import System\nclass Mine(System): ...", "Mine needs `ports`"),
+    ],
+)
+def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, message):
+    (tmp_path / "mine.py").write_text(text)
+    with pytest.raises(BadInput, match=message):
+        load_system(str(tmp_path / "mine.py"))

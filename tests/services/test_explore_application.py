@@ -1,0 +1,213 @@
+"""`chaosctl explore` finds the planted bugs of applications, passes their correct twins, and writes regression tests.
+
+The application is the shop in planted_application.py, which explains the bugs. The tests read the result as JSON:
+
+    findings   the bugs that were found, each with the `file` of a regression test. The search ran that file
+               `repeated` times, and it failed `reproduced` times.
+    gaps       the reasons why the search is incomplete
+"""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.support.errors import ExitCode
+from tests.services.test_application import EXAMPLES, SHOP
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
+
+CHAOSCTL = [sys.executable, "-m", "chaosctl"]
+
+
+@pytest.fixture(autouse=True)
+def _python_of_the_tests_comes_first(monkeypatch):
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+
+
+@pytest.fixture
+def servers():
+    """Skip the test unless PostgreSQL and Redis are installed."""
+    if missing := SERVERS["postgresql"].install_command() or SERVERS["redis"].install_command():
+        pytest.skip(missing)
+
+
+def run_chaosctl(*arguments):
+    return subprocess.run([*CHAOSCTL, *arguments], capture_output=True, text=True, check=False)
+
+
+def explore(*arguments):
+    """Run `chaosctl explore`, and return its JSON result."""
+    process = run_chaosctl("explore", "--json", *arguments)
+    assert process.stdout, process.stderr
+    return json.loads(process.stdout)
+
+
+def explore_and_interrupt(progress, *arguments):
+    """Press Ctrl-C at the first line that starts with `progress`."""
+    command = [*CHAOSCTL, "explore", "--json", *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        next(line for line in process.stderr if line.startswith(progress))
+        process.send_signal(signal.SIGINT)
+        return json.loads(process.communicate()[0])
+
+
+def write_shop(bug):
+    """Write the shop with this bug to app.toml, and return that name. A later `write_shop("none")` fixes the bug."""
+    Path("app.toml").write_text(f'system.environment.BUG = "{bug}"\n{SHOP}')
+    return "app.toml"
+
+
+def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
+    result = explore(write_shop("twice"), "--limit=4")
+    (finding,) = result["findings"]
+    assert result["exit_code"] == ExitCode.REGRESSED
+    assert finding["title"] == '"payment" happened twice.'
+    assert finding["faults"][0].startswith("reset at bank -> worker")
+    assert finding["reproduced"] == finding["repeated"] > 0
+    assert f"chaosctl run {finding['file']}" in run_chaosctl("report").stdout
+
+
+@pytest.mark.conformance
+def test_a_rare_compensation_is_explored_and_an_outcome_that_never_occurs_is_named():
+    result = explore(
+        write_shop("refunds-twice"),
+        "--limit=6",
+        "--set=system.environment.REFUNDS=yes",
+        '--set=expect.effects.refund={command=["cat", "refunds"]}',
+        '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"], gift=["refund"]}',
+    )
+    (finding,) = result["findings"]
+    assert finding["title"] == '"refund" happened twice.'
+    assert finding["reproduced"] == finding["repeated"] > 0
+    assert 'The outcome "gift"' in str(result["not_tested"])
+
+    write_shop("none")
+    assert run_chaosctl("run", finding["file"]).returncode == ExitCode.PASSED
+
+
+@pytest.mark.conformance
+def test_a_search_that_was_cut_short_does_not_pass():
+    result = explore(write_shop("none"), "--limit=1")
+    assert (result["verdict"], result["findings"]) == ("unknown", [])
+    assert "--limit" in result["why"]
+    for report_format in ("--markdown", "--all"):
+        report = run_chaosctl("report", report_format).stdout
+        assert "unknown" in report[:200].lower()
+        assert "--limit" in report
+    junit = Path(run_chaosctl("report", "--junit").stdout.strip())
+    assert '<error message="unknown' in junit.read_text()
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("bug", "option", "gap"),
+    [
+        ("none", "--time=1ms", "did not run"),
+        ("new-paths", "--limit=1", "worker takes part in each request"),
+        ("unreadable", "--limit=1", "cannot read the traffic between worker and bank"),
+    ],
+)
+def test_traffic_that_got_no_fault_makes_the_verdict_unknown(bug, option, gap):
+    result = explore(write_shop(bug), option)
+    assert result["verdict"] == "unknown"
+    assert gap in str(result["gaps"])
+
+
+@pytest.mark.conformance
+def test_a_delayed_message_waits_for_a_retry_that_takes_longer_than_the_delay():
+    Path("race.toml").write_text(f"""name = "race"
+application = "{write_shop("slow-race")}"
+[[faults]]
+request = "order"
+kind = "delay"
+when = {{ from = "api", to = "bank", message = "POST /o-*" }}
+amount = "100ms"
+""")
+    process = run_chaosctl("run", "race.toml", "--json")
+    assert process.returncode == ExitCode.REGRESSED, process.stderr or process.stdout
+    assert "more than once" in process.stdout
+
+
+@pytest.mark.conformance
+def test_a_worker_that_only_a_restart_repairs_fails():
+    (finding,) = explore(write_shop("stuck"), "--limit=4", "--set=recovery_timeout=5s")["findings"]
+    assert (finding["verdict"], finding["title"]) == ("fail", "The application did not recover.")
+
+
+@pytest.mark.conformance
+def test_a_missing_effect_without_evidence_is_unknown():
+    result = explore(write_shop("drops"), "--limit=4", "--set=recovery_timeout=5s", "--set=expect.pending={}")
+    assert result["verdict"] == "unknown"
+    assert "[expect.pending]" in result["findings"][0]["why"]
+
+
+@pytest.mark.conformance
+def test_the_written_file_has_a_fault_that_fails_every_time():
+    (finding,) = explore(write_shop("twice-at-times"), "--limit=2")["findings"]
+    assert len(finding["faults"]) == 2
+    assert finding["reproduced"] == finding["repeated"] > 0
+    assert "answer to POST" in Path(finding["file"]).read_text()
+
+
+@pytest.mark.conformance
+def test_work_that_came_late_is_not_shown_as_missing_after_ctrl_c():
+    result = explore_and_interrupt("Waiting for late work", write_shop("late"), "--limit=4")
+    assert (result["verdict"], result["findings"]) == ("unknown", [])
+    assert "Work came late" in str(result["gaps"])
+
+
+@pytest.mark.conformance
+def test_ctrl_c_keeps_a_regression_test_that_passes_after_the_fix():
+    result = explore_and_interrupt("Found", write_shop("twice"))
+    assert (result["is_interrupted"], result["verdict"]) == (True, "fail")
+
+    regression_test = shutil.copy(result["findings"][0]["file"], ".")
+    assert run_chaosctl("run", regression_test).returncode == ExitCode.REGRESSED
+
+    write_shop("none")
+    assert run_chaosctl("run", regression_test).returncode == ExitCode.PASSED
+
+    # If the application no longer sends the message that the fault aims at, the test must not pass.
+    outdated = run_chaosctl("run", regression_test, "--json", "--set=faults[0].when.message=GET /gone")
+    assert outdated.returncode == ExitCode.UNKNOWN
+    assert "none matched" in outdated.stdout
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("name", "bug", "titles"),
+    [
+        ("outbox", "none", set()),
+        ("outbox", "not-idempotent", {'"payment" happened twice.'}),
+        ("dual-write", "dual-write", {'"order" happened without "payment".'}),
+    ],
+)
+@pytest.mark.usefixtures("servers")
+def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
+    result = explore(EXAMPLES / f"shop/{name}.toml", f"--set=system.environment.BUG={bug}")
+    assert result["verdict"] == ("fail" if titles else "pass"), result["why"]
+    assert {finding["title"] for finding in result["findings"]} == titles
+
+
+@pytest.mark.conformance
+@pytest.mark.usefixtures("servers")
+def test_a_request_that_reached_no_server_is_lost_even_without_pending_queries():
+    overrides = ["--set=system.environment.BUG=hides-errors", "--set=expect.pending={}", "--set=recovery_timeout=10s"]
+    (finding,) = explore(EXAMPLES / "shop/outbox.toml", "--limit=2", *overrides)["findings"]
+    assert (finding["verdict"], finding["title"]) == ("fail", "An acknowledged order had no effect.")
+
+
+@pytest.mark.conformance
+@pytest.mark.usefixtures("servers")
+def test_celery_loses_a_task_with_the_answer_to_brpop_despite_late_acks():
+    pytest.importorskip("celery")
+    result = explore(EXAMPLES / "celery/late-ack.toml")
+    assert result["verdict"] == "fail", result["why"]
+    assert "BRPOP" in str(result["findings"])

@@ -1,0 +1,320 @@
+"""How HTTP requests are built, and which responses make an operation ok, failed or indeterminate.
+
+The driver of an adapter turns an operation such as WRITE into a request to a fake server. An operation that is "ok"
+took effect, one that "failed" certainly did not, and an "indeterminate" one may have.
+"""
+
+import gzip
+import shutil
+import socket
+import ssl
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from http.server import HTTPServer
+from uuid import UUID
+
+import pytest
+
+from chaosctl.node.messages import ErrorCode
+from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
+from chaosctl.services.adapter.http.session import MAX_REDIRECTS
+from chaosctl.services.servers.system import Indeterminate, Refused
+from tests.services.fake_http import HANG_UP, RawHandler, create_driver, serve
+
+WRITE = {"type": "write", "key": 1, "value": 5}
+READ = {"type": "read", "key": 1}
+DEQUEUE = {"type": "dequeue"}
+
+WHOLE_BODY = {"answer": ""}
+"""Makes the whole body of a response the value of a read."""
+
+CLOSED_PORT = 1
+SHORT_TIMEOUT_S = 1
+"""For answers that never come. A slow machine must still get the request out in this time."""
+
+
+@pytest.fixture
+def service():
+    with serve() as service:
+        yield service
+
+
+@pytest.fixture
+def raw_service():
+    with serve(RawHandler) as service:
+        yield service
+
+
+def outcome_of(driver, operation):
+    """Perform an operation, and return how a client would count it."""
+    try:
+        driver.perform(operation)
+    except Refused:
+        return "failed"
+    except Indeterminate:
+        return "indeterminate"
+    return "ok"
+
+
+# Building requests.
+
+
+def test_requests_and_answers_follow_their_templates(service):
+    driver = service.driver()
+    driver.perform(WRITE)
+    service.respond(200, b'{"node": {"value": "5"}}')
+
+    assert driver.perform(READ) == 5
+    write, read = service.requests
+    assert (write.method, write.path, write.body) == ("PUT", "/kv/1", b'{"new": 5}')
+    assert (read.method, read.path, read.body) == ("GET", "/kv/1", b"")
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"headers": {"Id": "{id}"}}, {"write": {"headers": {"Id": "{id}"}}}],
+    ids=["header-of-the-service", "header-of-the-operation"],
+)
+def test_each_request_gets_a_new_id(service, options):
+    driver = service.driver(**options)
+    driver.perform(WRITE)
+    driver.perform(WRITE)
+
+    first, second = service.requests
+    assert UUID(first.headers["Id"]) != UUID(second.headers["Id"])
+
+
+def test_a_header_goes_with_the_operations_that_have_its_field(service):
+    driver = service.driver(write={"headers": {"Own": "{name}"}}, headers={"Key": "{value}"})
+    outcome_of(driver, WRITE)
+    outcome_of(driver, READ)
+
+    write, read = service.requests
+    assert (write.headers["Key"], write.headers["Own"]) == ("5", "n1")
+    assert (read.headers["Key"], read.headers["Own"]) == (None, None)
+
+
+def test_a_value_cannot_add_a_header(service):
+    driver = service.driver(headers={"Key": "{value}"})
+    assert outcome_of(driver, WRITE | {"value": "1\r\nAdmin: yes"}) == "failed"
+    assert service.requests == []
+
+
+def test_an_argument_of_the_start_command_is_repeated_for_each_peer():
+    driver = create_driver(CLOSED_PORT, start=["./mine", "--join {peer:80}", "{{name}} {name}"])
+    assert driver.commands() == [["./mine", "--join", "n2:80", "--join", "n3:80", "{name} n1"]]
+
+
+def test_an_expired_login_is_renewed_and_its_secrets_are_masked(service):
+    login = {"method": "PUT", "path": "/login", "answer": "jwt"}
+    driver = service.driver(login=login, headers={"Authorization": "Bearer {token}"})
+    cookie = {"Set-Cookie": "session=c00kie; Path=/"}
+
+    service.respond(401, b"s3cret c00kie expired", cookie)
+    with pytest.raises(Refused, match=r"'\*+ \*+ expired'"):
+        driver.perform(WRITE)
+    service.respond(200, headers=cookie)
+    driver.perform(WRITE)
+    driver.perform(WRITE)
+
+    assert [request.path for request in service.requests] == ["/login", "/kv/1", "/login", "/kv/1", "/kv/1"]
+    headers = service.requests[-1].headers
+    assert (headers["Authorization"], headers["Cookie"]) == ("Bearer s3cret", "session=c00kie")
+
+
+# What a response means.
+
+
+@pytest.mark.parametrize(
+    ("status", "outcome"),
+    [
+        (200, "ok"),
+        (204, "ok"),
+        (400, "failed"),
+        (409, "failed"),
+        (429, "failed"),
+        (503, "failed"),  # The write lists it as `refused`.
+        (302, "indeterminate"),
+        (408, "indeterminate"),
+        (500, "indeterminate"),
+        (504, "indeterminate"),
+        (HANG_UP, "indeterminate"),
+    ],
+)
+def test_a_write_is_sent_once_and_is_indeterminate_unless_the_answer_is_certain(service, status, outcome):
+    service.respond(status)
+    assert outcome_of(service.driver(), WRITE) == outcome
+    assert len(service.requests) == 1
+
+
+def test_a_write_fails_after_too_many_redirects(service):
+    service.respond(307)
+    assert outcome_of(service.driver(), WRITE) == "failed"
+    assert len(service.requests) == 1 + MAX_REDIRECTS
+
+
+def test_the_missing_status_means_that_the_key_does_not_exist(service):
+    service.respond(404)
+    with pytest.raises(Refused) as raised:
+        service.driver().perform(READ)
+    assert raised.value.code == ErrorCode.KEY_DOES_NOT_EXIST
+
+
+def test_a_dequeue_from_an_empty_queue_is_ok(service):
+    service.respond(404)
+    assert service.driver().perform(DEQUEUE) is None
+
+
+def test_a_dequeue_whose_message_cannot_be_found_is_indeterminate(service):
+    service.respond(200, b'{"other": 5}')
+    assert outcome_of(service.driver(), DEQUEUE) == "indeterminate"
+
+
+def test_a_value_is_found_behind_gzip_a_list_and_base64(service):
+    service.respond(200, gzip.compress(b'[{"Value": "NDI="}]'), {"Content-Encoding": "gzip"})
+    driver = service.driver(read={"answer": "0.Value|base64", "path": "/{key|base64}"})
+
+    assert driver.perform(READ) == 42
+    assert service.requests[0].path == "/MQ%3D%3D"  # The key 1 in base64, and then percent-encoded.
+
+
+@pytest.mark.parametrize(
+    ("success", "body", "outcome"),
+    [
+        (True, b"true", "ok"),
+        (True, b"false", "failed"),
+        (True, b"", "indeterminate"),
+        ({"a.b": 1}, b'{"a": {"b": 1}}', "ok"),
+        ({"a": 1}, b"{}", "failed"),
+        ({"a": 1}, b"<html>", "indeterminate"),
+    ],
+)
+def test_the_body_can_decide_about_success(service, success, body, outcome):
+    service.respond(200, body)
+    assert outcome_of(service.driver(write={"success": success}), WRITE) == outcome
+
+
+@pytest.mark.parametrize(
+    ("body", "outcome"),
+    [(b'{"a": 1, "b": 1}', "ok"), (b'{"a": 1, "b": 2}', "failed"), (b'{"a": 1, "b"', "indeterminate")],
+)
+def test_only_a_readable_body_shows_that_two_values_differ(service, body, outcome):
+    service.respond(200, body)
+    assert outcome_of(service.driver(write={"same": ["a", "b"]}), WRITE) == outcome
+
+
+# Unusual and broken responses.
+
+
+WELL_FORMED_RESPONSES = {
+    "until-close": b"HTTP/1.0 200 OK\r\n\r\n42",
+    "bare-line-feeds": b"HTTP/1.1 200 OK\nContent-Length: 2\n\n42",
+    "chunked": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n4\r\n1\r\n2\r\n0\r\n\r\n",
+    "after-interim": b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n42",
+    "before-surplus": b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n42HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n7",
+}
+
+MALFORMED_RESPONSES = {
+    "other-protocol": b"SSH-2.0\r\n",
+    "unsupported-encoding": b"HTTP/1.0 200 OK\r\nContent-Encoding: br\r\n\r\n\x8b\x00\x8042\x03",
+    "cut-in-headers": b"HTTP/1.1 200 OK\r\nServer: cut",
+    "only-interim": b"HTTP/1.1 100 Continue\r\n\r\n",
+    "cut-gzip": b"HTTP/1.0 200 OK\r\nContent-Encoding: gzip\r\n\r\n" + gzip.compress(b"42", mtime=0)[:-4],
+}
+
+
+@pytest.mark.parametrize("name", WELL_FORMED_RESPONSES)
+def test_every_framing_of_a_response_gives_the_same_value(raw_service, name):
+    raw_service.raw_response = WELL_FORMED_RESPONSES[name]
+    assert raw_service.driver(read=WHOLE_BODY).perform(READ) == 42
+
+
+@pytest.mark.parametrize("name", MALFORMED_RESPONSES)
+def test_a_malformed_response_is_indeterminate(raw_service, name):
+    raw_service.raw_response = MALFORMED_RESPONSES[name]
+    assert outcome_of(raw_service.driver(read=WHOLE_BODY), READ) == "indeterminate"
+
+
+@pytest.mark.parametrize(
+    ("headers", "body"),
+    [
+        pytest.param({"Content-Length": 3}, b"", id="no-body"),
+        pytest.param({"Content-Length": 3}, b"12", id="short-body"),
+        pytest.param({"Transfer-Encoding": "chunked"}, b"2\r\n12\r\n", id="no-last-chunk"),
+    ],
+)
+def test_a_truncated_response_is_indeterminate(service, headers, body):
+    service.respond(200, body, headers | {"Connection": "close"})
+    assert outcome_of(service.driver(read=WHOLE_BODY), READ) == "indeterminate"
+
+
+@pytest.mark.parametrize(("encoding", "encode"), [("identity", bytes), ("gzip", gzip.compress)])
+def test_a_response_above_the_size_limit_is_indeterminate(service, encoding, encode):
+    service.respond(200, encode(bytes(MAX_RESPONSE_BYTES + 1)), {"Content-Encoding": encoding})
+    with pytest.raises(Indeterminate, match="more than"):
+        service.driver().perform(WRITE)
+
+
+@pytest.mark.parametrize(
+    ("start", "endless_tail"),
+    [
+        pytest.param(b"HTTP/1.1 200 OK\r\n\r\n", b"1", id="body"),
+        pytest.param(b"", b"HTTP/1.1 102 Processing\r\n\r\n", id="interim-responses"),
+    ],
+)
+def test_a_response_that_never_ends_times_out(raw_service, start, endless_tail):
+    raw_service.raw_response = start
+    raw_service.endless_tail = endless_tail
+    with pytest.raises(Indeterminate, match="timed out"):
+        raw_service.driver(timeout_s=SHORT_TIMEOUT_S).perform(READ)
+
+
+# Connections.
+
+
+def test_a_refused_connection_is_a_definite_failure():
+    assert outcome_of(create_driver(CLOSED_PORT), WRITE) == "failed"
+
+
+def test_a_connection_that_timed_out_is_closed_so_that_its_late_answer_reaches_nobody():
+    with socket.create_server(("127.0.0.1", 0)) as silent_server:
+        _host, port = silent_server.getsockname()
+        driver = create_driver(port, timeout_s=SHORT_TIMEOUT_S)
+        with pytest.raises(Indeterminate, match="timed out"):
+            driver.perform(WRITE)
+
+        connection, _address = silent_server.accept()
+        connection.settimeout(20)
+        with connection, connection.makefile("rb") as stream:
+            assert stream.read().endswith(b'{"new": 5}')  # Reads until the client has closed.
+
+
+def test_threads_that_take_turns_share_one_connection(service):
+    driver = service.driver()
+    for _ in range(3):
+        with ThreadPoolExecutor() as new_thread:
+            new_thread.submit(driver.perform, WRITE).result()
+
+    assert len({request.client_address for request in service.requests}) == 1
+
+
+def test_a_single_threaded_server_that_keeps_connections_serves_concurrent_clients():
+    with serve(server_class=HTTPServer) as service, ThreadPoolExecutor(max_workers=4) as threads:
+        driver = service.driver()
+        futures = [threads.submit(outcome_of, driver, WRITE) for _ in range(40)]
+        assert {future.result() for future in futures} == {"ok"}
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
+def test_https_needs_a_trusted_certificate_with_the_right_name(tmp_path):
+    certificate = str(tmp_path / "cert.pem")
+    key = str(tmp_path / "key.pem")
+    self_sign = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=mine -addext subjectAltName=DNS:mine"
+    subprocess.run([*self_sign.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+
+    with serve(tls=tls) as service:
+        assert outcome_of(service.driver(scheme="https", tls_name="mine"), WRITE) == "failed"
+        assert outcome_of(service.driver(scheme="https", ca_file=certificate), WRITE) == "failed"
+        assert outcome_of(service.driver(scheme="https", ca_file=certificate, tls_name="mine"), WRITE) == "ok"

@@ -1,0 +1,212 @@
+"""Nodes in network namespaces: faults reach their packets, and nothing is left of them, however chaosctl ends.
+
+Some tests run a pair of small programs in the namespaces of n1 and n2, which print what they observe. The one on n2
+waits for a line on stdin, so that the test can apply its fault first.
+"""
+
+import json
+import os
+import signal
+import struct
+import subprocess
+import sys
+import uuid
+from collections import Counter
+from contextlib import contextmanager
+from pathlib import Path
+from subprocess import PIPE
+
+import pytest
+
+from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.experiment.model import NetworkTable
+from chaosctl.faults.network.effect import Effect
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.linux.packets import PacketNetwork
+from chaosctl.services.linux.ports import split_address
+from tests.conftest import HANG_TIMEOUT_S, is_as_expected
+from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
+from tests.waiting import wait_until
+
+KVD_EXPERIMENT = Path(__file__).parents[2] / "examples" / "kvd" / "majority.toml"
+
+PACKET_FAULTS = (
+    '{ kind = "loss", probability = 0.2, at = "200ms", duration = "1s" }',
+    '{ kind = "duplicate", at = "200ms", duration = "1s" }',
+    '{ kind = "reorder", at = "200ms", duration = "1s" }',
+    '{ kind = "reset", target = "n3", at = "700ms", duration = "800ms" }',
+    '{ kind = "partition", shape = "isolate", target = "n1", at = "1500ms", duration = "1s" }',
+)
+
+pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+
+
+@pytest.fixture
+def mark(monkeypatch):
+    """Mark all processes of a test; in the end none may be left. Skip it where Linux forbids namespaces."""
+    if refused := why_namespaces_are_forbidden():
+        pytest.skip(refused)
+    mark = uuid.uuid4().hex
+    monkeypatch.setenv(MARK_VARIABLE, mark)
+    yield mark
+    assert wait_for_leftovers(mark) == []
+
+
+@pytest.mark.usefixtures("mark")
+def test_a_correct_store_passes_under_packet_faults(tmp_path):
+    overrides = (f"faults=[{', '.join(PACKET_FAULTS)}]", "duration=3s", "system.service.capture=true")
+    plan = load_plan(KVD_EXPERIMENT, seed=1, overrides=overrides, simulate=False)
+
+    finished = run_one(plan, tmp_path, simulate=False)
+
+    assert is_as_expected(finished.verdict), finished.verdict.reasons
+    assert finished.verdict.checks["linearizable"].valid == "pass"
+    assert all(row.touched for row in finished.recording.faults if row.phase == "healed")
+    assert json.loads((finished.folder / "run.json").read_text())["mechanism"] == "packets"
+    captured = packets_per_interface((finished.folder / "packets.pcapng").read_bytes())
+    assert captured["delivered"] > captured["dropped"] > 0
+
+
+INTERFACE_DESCRIPTION_BLOCK = 1
+ENHANCED_PACKET_BLOCK = 6
+
+
+def packets_per_interface(capture):
+    """Return how many packets a pcapng file has by interface, as Wireshark would."""
+    names = []
+    counts = Counter()
+    offset = 0
+    while offset < len(capture):
+        # A block begins with its type and size, and ends with its size again.
+        kind, size = struct.unpack_from("=II", capture, offset)
+        assert struct.unpack_from("=I", capture, offset + size - 4) == (size,)
+        if kind == INTERFACE_DESCRIPTION_BLOCK:
+            # The first option is the name of the interface.
+            (length,) = struct.unpack_from("=H", capture, offset + 18)
+            names.append(capture[offset + 20 : offset + 20 + length].decode())
+        elif kind == ENHANCED_PACKET_BLOCK:
+            (interface,) = struct.unpack_from("=I", capture, offset + 8)
+            counts[names[interface]] += 1
+        offset += size
+    return counts
+
+
+ENTER_NAMESPACE = """
+import socket, sys
+from chaosctl.services.linux.namespaces import enter_namespaces
+enter_namespaces(sys.argv[2:])
+"""
+
+RESET_SERVER = """
+with socket.create_server(("", 80)) as server, server.accept()[0] as connection:
+    print(connection.recv(1), flush=True)
+    try:
+        connection.recv(1)
+    except ConnectionResetError:
+        print("reset", flush=True)
+"""
+
+RESET_CLIENT = """
+with socket.create_connection((sys.argv[1], 80)) as connection:
+    connection.send(b"a")
+    for line in sys.stdin:
+        try:
+            connection.send(b"b")
+            connection.recv(1)
+        except ConnectionResetError:
+            print("reset", flush=True)
+try:
+    socket.create_connection((sys.argv[1], 80))
+except ConnectionRefusedError:
+    print("refused", flush=True)
+"""
+
+
+# The sender writes "b" to its old connection, and then opens a new one. The receiver prints whether "b" came first.
+POWER_CUT_RECEIVER = """
+with socket.create_server(("", 80)) as server, server.accept()[0] as first:
+    print(first.recv(1), flush=True)
+    with server.accept()[0] as second:
+        second.recv(1)
+        first.setblocking(False)
+        try:
+            print(first.recv(1))
+        except BlockingIOError:
+            print("nothing")
+"""
+
+POWER_CUT_SENDER = """
+with socket.create_connection((sys.argv[1], 80)) as first:
+    first.send(b"a")
+    sys.stdin.readline()
+    first.send(b"b")
+    with socket.create_connection((sys.argv[1], 80)) as second:
+        second.send(b"c")
+        sys.stdin.readline()
+"""
+
+
+@pytest.mark.parametrize(("loses_power", "arrives"), [(False, "b'b'"), (True, "nothing")])
+@pytest.mark.usefixtures("mark")
+def test_a_power_cut_drops_unsent_data(loses_power, arrives):
+    """The operating system of a killed process still sends what it has written; a machine without power does not."""
+    with (
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), seed=1) as network,
+        run_in_namespace(network, "n1", POWER_CUT_RECEIVER) as receiver,
+        run_in_namespace(network, "n2", POWER_CUT_SENDER) as sender,
+    ):
+        assert receiver.stdout.readline() == "b'a'\n"
+        if loses_power:
+            network.cut_power("n2")
+        sender.stdin.write("go\n")
+        sender.stdin.flush()
+        assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == f"{arrives}\n"
+
+
+@contextmanager
+def run_in_namespace(network, node, program):
+    """Run a program in a node's namespace, with n1's address as its argument. On n1, wait until it listens."""
+    server_host = split_address(network.port_mappings["n1", 80].outside).host
+    command = [sys.executable, "-c", ENTER_NAMESPACE + program, server_host, *network.namespaces[node]]
+    with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, text=True) as process:
+        if node == "n1":
+            wait_until(lambda: listens_at_port_80(process.pid))
+        yield process
+
+
+@pytest.mark.usefixtures("mark")
+def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
+    with (
+        PacketNetwork(["n1", "n2"], [80], NetworkTable(), seed=1) as network,
+        run_in_namespace(network, "n1", RESET_SERVER) as server,
+    ):
+        with run_in_namespace(network, "n2", RESET_CLIENT) as client:
+            assert server.stdout.readline() == "b'a'\n"
+            network.add_effect(Effect(lambda source, *_: source == "n2", reset=True))
+            assert client.communicate("go\n", timeout=HANG_TIMEOUT_S)[0].split() == ["reset", "refused"]
+        assert server.communicate(timeout=HANG_TIMEOUT_S)[0].split() == ["reset"]
+
+
+def listens_at_port_80(pid):
+    """Return whether a process listens at port 80 of its own network."""
+    # In hexadecimal: local port 80, no remote address, state LISTEN.
+    return ":0050 00000000:0000 0A" in Path(f"/proc/{pid}/net/tcp").read_text()
+
+
+AS_ORDINARY_USER = ["unshare", "--user", "--map-user=1000", "--map-group=1000"] if os.geteuid() == 0 else []
+"""Without any capability, but with our access to files."""
+
+
+def test_nothing_is_left_when_an_ordinary_user_kills_chaosctl(mark, tmp_path):
+    node_count = 3
+    arguments = ["run", KVD_EXPERIMENT, "--set", "system.service.network=packets", "--results", tmp_path]
+    command = [*AS_ORDINARY_USER, sys.executable, "-m", "chaosctl", *arguments]
+    chaosctl = subprocess.Popen(command, stdout=subprocess.DEVNULL)  # unshare becomes chaosctl.
+    wait_until(lambda: sum("kvd.py --listen" in line for line in marked_processes(mark)) >= node_count)
+    assert any("linux.switch" in line for line in marked_processes(mark))
+    assert len([*tmp_path.rglob("nodes/*/data")]) == node_count
+
+    os.kill(chaosctl.pid, signal.SIGKILL)
+    chaosctl.wait()
+
+    wait_until(lambda: not list(tmp_path.rglob("nodes/*/data")))  # A real service may have written hundreds of MB.

@@ -1,0 +1,300 @@
+"""The decoders, on made-up traffic and on recordings of real clients with real servers.
+
+A decoder turns the bytes of a connection into frames, each with a label such as "INSERT payments". In the expected
+labels, `!` marks a frame that commits, and `#` a frame that carries the followed request ID.
+"""
+
+import base64
+import tracemalloc
+from typing import NamedTuple
+from uuid import UUID
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from chaosctl.services.traffic.decoder import Decoder
+from chaosctl.services.traffic.frame import Frame
+from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES
+from tests.services.traffic import wire
+from tests.services.traffic.wire import Traffic, Turn, client_sends, load_recording, server_kind_of, server_sends
+
+REQUEST_ID = "3f2b8c1e-7a4d-4e9b-b6c5-0d1e2f3a4b5c"
+FOLLOWED_IDS = FollowedIds([REQUEST_ID])
+
+WHOLE_TURNS = 1_000_000
+"""A chunk size that splits nothing."""
+
+
+def decode(kind: str, traffic: Traffic) -> list[Frame]:
+    decoder = Decoder(kind, FOLLOWED_IDS)
+    frames = [frame for from_client, data in traffic for frame in decoder.feed(data, from_client=from_client)]
+    assert decoder.unreadable is None
+    return frames
+
+
+def marked_labels(frames: list[Frame]) -> list[str]:
+    """Return the labels, with `!` for a commit and `#` for the followed ID."""
+    return [frame.label + "!" * frame.commits + "#" * len(frame.ids) for frame in frames]
+
+
+# Recordings of real clients. Each lists labels that must occur in this order.
+
+
+PAYMENT_LABELS = ["INSERT payments#", "COMMIT (INSERT payments)!", "answer to COMMIT (INSERT payments)!"]
+REDIS_LABELS = [
+    "EXEC (LPUSH jobs, SET order:*)!#",
+    "answer to BRPOP jobs!#",
+    "empty answer to BRPOP jobs!",
+    "error answer to script e0e1f9 lock:*",
+    "answer to script e0e1f9 lock:*!",  # By EVALSHA.
+    "answer to script e0e1f9 lock:*!",  # By EVAL.
+    "empty answer to HGETALL nope",
+    "message news#",
+    "answer to GET order:*",
+]
+EXPECTED_LABELS = {
+    "postgresql-psycopg": [
+        *PAYMENT_LABELS,
+        "notification jobs#",
+        "empty answer to SELECT payments",
+        "error answer to SELECT nope",  # In a pipeline, whose rest gets no answer.
+        "answer to BEGIN",
+        "error answer to COMMIT (DELETE payments)",
+        "answer to COPY payments!",
+        "answer to DELETE payments!#",
+    ],
+    "postgresql-asyncpg": [*PAYMENT_LABELS, "answer to SELECT payments#", "empty answer to SELECT payments"],
+    "postgresql-pg": [*PAYMENT_LABELS, "empty answer to BEGIN; DELETE payments; COMMIT (DELETE payments)!"],
+    "mariadb-pymysql": [*PAYMENT_LABELS, "COMMIT", "ROLLBACK (DELETE payments)", "DELETE payments!"],
+    "mariadb-mysql2": [
+        "INSERT payments!#",
+        "answer to SELECT payments#",
+        "COMMIT (DELETE payments)!",
+        "error answer to SELECT payments; SELECT nope",
+        "empty answer to SELECT payments",
+    ],
+    "redis-resp2": REDIS_LABELS,
+    "redis-resp3": REDIS_LABELS,
+    "rabbitmq-pika": [
+        "publish orders!#",
+        "answer to publish orders!#",
+        "answer to get orders#",
+        "ack orders!#",
+        "empty answer to get orders",
+        "return nope#",
+        "publish orders#",
+        "answer to commit (publish orders)!",
+        "deliver orders#",
+        "commit (reject orders)!",
+    ],
+    "http-by-hand": [
+        "POST /orders/*/pay!#",
+        "answer to POST /orders/*/pay!",
+        "HEAD /",
+        "GET /orders",
+        "error answer to HEAD /",
+        "answer to GET /orders",
+    ],
+}
+
+
+@pytest.mark.parametrize("name", EXPECTED_LABELS)
+def test_the_steps_of_a_client_are_labelled_in_order(name: str) -> None:
+    labels = marked_labels(decode(server_kind_of(name), load_recording(name)))
+    for step in EXPECTED_LABELS[name]:  # Other labels may come between the steps.
+        assert step in labels
+        labels = labels[labels.index(step) + 1 :]
+
+
+class Decoded(NamedTuple):
+    """What must not depend on how TCP splits the bytes."""
+
+    frames: list[str]
+    unreadable: str | None
+
+
+def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> Decoded:
+    """Feed `size` bytes at a time, and assert that the frames lie within their chunk and do not overlap."""
+    decoder = Decoder(kind, FOLLOWED_IDS)
+    frames = []
+    for turn, (from_client, data) in enumerate(traffic):
+        for offset in range(0, len(data), size):
+            chunk = data[offset : offset + size]
+            previous_end = 0
+            for frame in decoder.feed(chunk, from_client=from_client):
+                assert previous_end <= frame.start < frame.end <= len(chunk)
+                assert frame.label.isprintable()
+                previous_end = frame.end
+                frames.append(
+                    f"turn {turn}, end {offset + frame.end}, exchange {frame.exchange}: {marked_labels([frame])}"
+                )
+    return Decoded(frames, decoder.unreadable)
+
+
+def damage_turn(turn: Turn, offset: int, damage: bytes) -> Turn:
+    """Overwrite the bytes at `offset`. An empty `damage` deletes one byte."""
+    end = offset + max(len(damage), 1)
+    return Turn(turn.from_client, turn.data[:offset] + damage + turn.data[end:])
+
+
+@pytest.mark.parametrize("examples", [60, pytest.param(5000, marks=pytest.mark.conformance)])
+def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) -> None:
+    @settings(max_examples=examples, deadline=None)
+    @given(
+        name=st.sampled_from(list(EXPECTED_LABELS)),
+        size=st.integers(1, 50),
+        damages=st.lists(st.binary(max_size=4), max_size=4),
+        choices=st.data(),
+    )
+    def check(name: str, size: int, damages: list[bytes], choices: st.DataObject) -> None:
+        kind = server_kind_of(name)
+        traffic = load_recording(name).copy()
+        for damage in damages:
+            index = choices.draw(st.integers(0, len(traffic) - 1))
+            offset = choices.draw(st.integers(0, len(traffic[index].data)))
+            traffic[index] = damage_turn(traffic[index], offset, damage)
+        assert decode_in_chunks(kind, traffic, size) == decode_in_chunks(kind, traffic, WHOLE_TURNS)
+
+    check()
+
+
+# Made-up traffic.
+
+
+@pytest.mark.parametrize(
+    ("query", "label"),
+    [
+        ('/* from secret */ INSERT INTO "public"."Order" ("id") VALUES ($1)', "INSERT Order!"),
+        (r"SELECT 'from secret', E'\' from secret', $x$ from secret; $x$ FROM orders", "SELECT orders"),
+        ("SELECT extract(epoch FROM at), a IS DISTINCT FROM b FROM orders FOR UPDATE", "SELECT orders"),
+        ("SELECT count(*) FROM (SELECT 1 FROM orders) AS anon_1", "SELECT orders"),
+        ("WITH next AS (SELECT id FROM job FOR UPDATE) UPDATE ONLY boss.job SET a = 1", "UPDATE job!"),
+        ("WITH a AS (DELETE FROM job RETURNING *) INSERT INTO done TABLE a", "DELETE job, INSERT done!"),
+        ("SELECT id FROM fetch_job_v2($1)", "SELECT fetch_job_v2()!"),
+        ("SELECT unnest(defer_jobs($1::job[])) AS id", "SELECT defer_jobs()!"),
+        ("SELECT * FROM unnest(defer_jobs($1))", "SELECT defer_jobs()!"),
+        ("SELECT pg_advisory_lock(7)", "SELECT pg_advisory_lock()"),
+        ("SELECT CAST('a' AS VARCHAR(60))", "SELECT CAST()"),
+        ('ROLLBACK TO SAVEPOINT "s1403_x1"', "ROLLBACK TO SAVEPOINT"),
+        ("DELETE FROM events_20260101", "DELETE events_*!"),
+        ("ALTER ROLE app PASSWORD 'secret'", "ALTER!"),
+        ("secret", "SQL!"),
+        ("SELECT 1", None),
+    ],
+)
+def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
+    message = wire.postgresql_message(b"Q", query.encode() + b"\0")
+    frames = decode("postgresql", [client_sends(wire.POSTGRESQL_STARTUP + message)])
+    assert marked_labels(frames) == ([label] if label else [])
+
+
+def test_mariadb_has_its_own_quotes() -> None:
+    query = wire.MARIADB_QUERY + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
+    greeting, login, login_ok, *_ = load_recording("mariadb-pymysql")
+    frames = decode("mariadb", [greeting, login, login_ok, client_sends(wire.mariadb_packet(query))])
+    assert marked_labels(frames) == ["SELECT orders"]
+
+
+@pytest.mark.parametrize("value", [REQUEST_ID, "17", "V1StGXR8_word-myT", "ann@example.org", "deadbeef", "kQzXwPLmnR"])
+def test_values_in_a_path_are_masked(value: str) -> None:
+    request = f"GET /v1/line-items/{value}?token=secret HTTP/1.0\r\n\r\n"
+    assert decode("http", [client_sends(request.encode())])[0].label == "GET /v1/line-items/*"
+
+
+def test_a_pipelined_commit_ends_at_its_execute_and_shares_the_exchange_of_its_writes() -> None:
+    statements = (b"BEGIN", b"DELETE FROM a", b"COMMIT", b"DELETE FROM b")
+    requests = [wire.postgresql_extended_query(statement) for statement in statements]
+    sync = wire.postgresql_message(b"S", b"")
+    data = wire.POSTGRESQL_STARTUP + b"".join(requests) + sync
+
+    frames = decode("postgresql", [client_sends(data)])
+
+    assert [data[frame.start : frame.end] for frame in frames] == requests
+    assert [frame.exchange for frame in frames] == [1, 1, 1, 2]
+
+
+def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None:
+    middle = len(REQUEST_ID) // 2
+    data = (
+        wire.AMQP_HEADER
+        + wire.amqp_publish_to_jobs(channel=1, body_bytes=len(REQUEST_ID))
+        + wire.amqp_body(channel=1, text=REQUEST_ID[:middle])
+        + wire.amqp_publish_to_jobs(channel=2, body_bytes=0)
+        + wire.amqp_body(channel=1, text=REQUEST_ID[middle:])
+    )
+
+    frames = decode("rabbitmq", [client_sends(data)])
+
+    assert marked_labels(frames) == ["publish jobs!", "publish jobs!#"]
+
+
+def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:
+    for padding in (b"x" * length for length in range(24)):
+        assert FOLLOWED_IDS.find(padding + UUID(REQUEST_ID).bytes) == {REQUEST_ID}
+        assert FOLLOWED_IDS.find(padding + UUID(REQUEST_ID).hex.encode()) == {REQUEST_ID}
+        assert FOLLOWED_IDS.find(base64.b64encode(padding + REQUEST_ID.encode())) == {REQUEST_ID}
+        assert not FOLLOWED_IDS.find(padding + REQUEST_ID[:-1].encode())
+
+
+def test_a_short_id_counts_only_as_a_whole_word() -> None:
+    assert FollowedIds(["17", "42"]).find(b"VALUES (170, 42)") == {"42"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "traffic", "reason"),
+    [
+        pytest.param(
+            "postgresql", [client_sends(wire.POSTGRESQL_SSL_REQUEST), server_sends(b"S")], "TLS", id="negotiated-tls"
+        ),
+        pytest.param(
+            "mariadb",
+            [
+                load_recording("mariadb-pymysql")[0],
+                client_sends(wire.mariadb_packet(wire.MARIADB_LOGIN_WITH_COMPRESSION, sequence=1)),
+            ],
+            "compression",
+            id="compression",
+        ),
+        pytest.param("redis", [client_sends(wire.TLS_HANDSHAKE)], "TLS", id="direct-tls"),
+        pytest.param(
+            "redis",
+            [client_sends(b"PING\r\n" * (MAX_TABLE_ENTRIES + 1))],
+            "more than 20,000 unanswered requests",
+            id="no-answers",
+        ),
+        pytest.param("http", [client_sends(b"PRI * HTTP/2.0\r\n")], "HTTP/2", id="http-2"),
+        pytest.param("http", [server_sends(b"INFO {}\r\n")], "unknown protocol", id="nats"),
+    ],
+)
+def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -> None:
+    assert decode_in_chunks(kind, traffic, size=64 * 1024) == Decoded(frames=[], unreadable=reason)
+
+
+HUGE_BYTES = 20_000_000
+CHUNK_BYTES = 100_000
+HUGE_QUERY_SIZE = 4 + len(b"CALL a('") + HUGE_BYTES + len(b"'\0")
+
+
+@pytest.mark.parametrize(
+    ("kind", "head", "tail", "label"),
+    [
+        ("redis", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$%d\r\n" % HUGE_BYTES, b"\r\n", "SET a!"),
+        ("http", b"PUT /a HTTP/1.0\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES, b"", "PUT /a!"),
+        ("postgresql", wire.POSTGRESQL_STARTUP + b"Q" + HUGE_QUERY_SIZE.to_bytes(4) + b"CALL a('", b"'\0", "CALL a!"),
+    ],
+    ids=["redis", "http", "postgresql"],
+)
+def test_a_huge_message_takes_little_memory(kind: str, head: bytes, tail: bytes, label: str) -> None:
+    huge_value = [client_sends(b"x" * CHUNK_BYTES)] * (HUGE_BYTES // CHUNK_BYTES)
+
+    tracemalloc.start()
+    try:
+        frames = decode(kind, [client_sends(head), *huge_value, client_sends(tail)])
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert marked_labels(frames) == [label]
+    assert peak_bytes < HUGE_BYTES / 4
