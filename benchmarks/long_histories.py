@@ -37,7 +37,7 @@ def _check(check: str, subject: str, history: Recording, goal_s: float) -> Row:
     started_s = time.process_time()
     result = judge_check(check, history)
     cpu_s = time.process_time() - started_s
-    assert result.valid == "pass", f"{check} says {result.valid} of a correct history: {subject}"
+    assert result.result == "pass", f"{check} says {result.result} of a correct history: {subject}"
     count = sum(row.type == "invoke" for row in history.operations)
     return Row(f"{check}: {subject}", cpu_s, "s", at_most=goal_s, note=f"{count:,} operations")
 

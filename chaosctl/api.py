@@ -141,8 +141,8 @@ def check(
 def _check_file(file: Path, options: HistoryOptions) -> HistoryResult:
     """Check a history file. The verdict is the worst of all checks, and the first check with it gives the reason."""
     checked = check_history(file, options)
-    verdict = Verdict.worst([result.valid for result in checked.checks.values()])
-    why = next(f"{name}: {result.why}" for name, result in checked.checks.items() if result.valid is verdict)
+    verdict = Verdict.worst([check.result for check in checked.checks.values()])
+    why = next(f"{name}: {check.why}" for name, check in checked.checks.items() if check.result is verdict)
     return HistoryResult(verdict, why, checked.checks, checked.notes)
 
 

@@ -116,7 +116,7 @@ class SeedItem(pytest.Item):
         verdict = result.verdict
         lines = [verdict.why, *verdict.reasons]
         for name, check in verdict.checks.items():
-            if check.valid == "fail":
+            if check.result == "fail":
                 lines += [f"{name}: {check.why}", *(f"    {evidence.text}" for evidence in check.evidence)]
         headline = f"{verdict.verdict}, expected {verdict.expected}"
         distinct_lines = dict.fromkeys(lines[:MAX_EVIDENCE_LINES])

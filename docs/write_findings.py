@@ -93,7 +93,7 @@ def _faults(folder: Path) -> str:
 
 def _outcome(report: dict[str, Any]) -> str:
     """Return the first sentence of the first failed check."""
-    failed = [check["why"] for check in report["verdict"]["checks"].values() if check["valid"] == "fail"]
+    failed = [check["why"] for check in report["verdict"]["checks"].values() if check["result"] == "fail"]
     return re.split(r"\.(?= |$)", failed[0])[0] if failed else "all checks passed"
 
 

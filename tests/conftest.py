@@ -104,18 +104,18 @@ def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bo
     """
     if verdict.as_expected or not verdict.disturbance:
         return verdict.as_expected
-    if any(threshold.valid == "fail" for threshold in verdict.thresholds):
+    if any(threshold.result == "fail" for threshold in verdict.thresholds):
         return False
     if verdict.expected == "fail":
-        found = {name for name, check in verdict.checks.items() if check.valid == "fail" or check.is_suspected}
+        found = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
         return bool(found) and found.issuperset(violates)
-    return verdict.verdict == "unknown" and any(check.valid == "pass" for check in verdict.checks.values())
+    return verdict.verdict == "unknown" and any(check.result == "pass" for check in verdict.checks.values())
 
 
 def fails_given_time(check: str, recording: Recording) -> bool:
     """Return whether a check fails if the machine's delays are no excuse: for a planted bug that no wait would heal."""
     events = [row for row in recording.events if row.event != "machine_busy"]
-    return judge_check(check, replace(recording, events=events)).valid == "fail"
+    return judge_check(check, replace(recording, events=events)).result == "fail"
 
 
 @dataclass(frozen=True)
@@ -134,7 +134,7 @@ class Run:
 
     @property
     def violated(self) -> set[str]:
-        return {name for name, check in self.finished.verdict.checks.items() if check.valid == "fail"}
+        return {name for name, check in self.finished.verdict.checks.items() if check.result == "fail"}
 
     @property
     def why(self) -> str:

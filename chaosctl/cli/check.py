@@ -113,7 +113,7 @@ class _CheckOutput:
 
     def add_history(self, history: CheckedHistory) -> None:
         _print_history(history, as_json=self._as_json)
-        self._exit_codes += [EXIT_CODE_BY_VERDICT[result.valid] for result in history.checks.values()]
+        self._exit_codes += [EXIT_CODE_BY_VERDICT[check.result] for check in history.checks.values()]
         self._draw_first_counterexample(history.recording, history.checks)
 
     def add_run(self, run: StoredRun) -> None:

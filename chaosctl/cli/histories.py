@@ -73,7 +73,7 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
     """
     results = {name: _run_check(name, history) for name in _default_checks(history)}
     fallback = FALLBACK_CHECKS.get(history.data_type)
-    if fallback and not any(result.valid == Verdict.PASS for result in results.values()):
+    if fallback and not any(check.result == Verdict.PASS for check in results.values()):
         results[fallback] = _run_check(fallback, history)
     return results
 
@@ -104,8 +104,8 @@ def _run_check(name: str, history: PreparedHistory) -> CheckResult:
 
 def _worst_of_keys(result_by_key: dict[Any, CheckResult]) -> CheckResult:
     """Return the result of the first key with the worst verdict, and say how many other keys share it."""
-    worst_verdict = Verdict.worst([result.valid for result in result_by_key.values()])
-    first_key, *other_keys = [key for key, result in result_by_key.items() if result.valid is worst_verdict]
+    worst_verdict = Verdict.worst([check.result for check in result_by_key.values()])
+    first_key, *other_keys = [key for key, check in result_by_key.items() if check.result is worst_verdict]
     result = result_by_key[first_key]
     why = f"Key {value_text(first_key)}: {result.why}"
     if other_keys:
@@ -121,7 +121,7 @@ def _notes(history: PreparedHistory, results: dict[str, CheckResult]) -> list[st
     notes = list(history.notes)
     if history.assumptions:
         notes.append(f"Assumed: {'; '.join(history.assumptions)}.")
-    if any(result.valid == Verdict.FAIL for result in results.values()):
+    if any(check.result == Verdict.FAIL for check in results.values()):
         notes += _failure_hints(history)
     return notes
 

@@ -55,7 +55,7 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
             yield verdict.checks["effects"].why  # It says how long chaosctl waited for late duplicates.
         return
 
-    failed_checks = {name for name, check in verdict.checks.items() if check.valid == "fail"}
+    failed_checks = {name for name, check in verdict.checks.items() if check.result == "fail"}
     if run.recording.info.is_service and not is_application and not verdict.as_expected:
         yield from _weaker_promises(run, verdict, failed_checks)
         yield from _undeclared_lease(run, failed_checks)
@@ -146,7 +146,7 @@ def _disk_modes_of_crashes(run: StoredRun, verdict: VerdictDocument) -> set[str 
 
     violations_ns = []
     for check in verdict.checks.values():
-        if check.valid == "fail":
+        if check.result == "fail":
             violations_ns += [evidence.time_ns for evidence in check.evidence if evidence.time_ns]
     last_violation_ns = max(violations_ns, default=math.inf)
 

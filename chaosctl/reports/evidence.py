@@ -62,7 +62,7 @@ class Explanation(msgspec.Struct, frozen=True):
     """The report of a failed or unknown check. Renderers omit empty fields."""
 
     name: str
-    valid: str
+    result: str
     why: str
     expected: str
     """What the check demands, or the answers that would have been correct."""
@@ -73,7 +73,7 @@ class Explanation(msgspec.Struct, frozen=True):
     """The faults that were active at the decisive finding."""
     next_command: str
     """The command that shows more."""
-    result: CheckResult
+    check: CheckResult
     """For the drawings of the HTML report."""
 
     def rows(self) -> list[str]:
@@ -97,9 +97,9 @@ class Explanation(msgspec.Struct, frozen=True):
 def explain_checks(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     """Explain each check that did not pass, the most important first."""
     checks = run.verdict.checks if run.verdict is not None else {}
-    failures = {name: check for name, check in checks.items() if check.valid == "fail"}
+    failures = {name: check for name, check in checks.items() if check.result == "fail"}
     failed = in_report_order(failures, run.experiment.expect.violates)
-    undecided = [name for name, check in checks.items() if check.valid not in ("pass", "fail")]
+    undecided = [name for name, check in checks.items() if check.result not in ("pass", "fail")]
     names = [*failed, *undecided]
     if not names:
         return []
@@ -111,7 +111,7 @@ def _explain(run: StoredRun, name: str, check: CheckResult, lookup: "_RowLookup"
     findings = check.evidence
     if _all_have_times(findings):
         findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
-    has_failed = check.valid == "fail"
+    has_failed = check.result == "fail"
     lost = lookup.lost_update(findings) if has_failed else None
     decisive_ns = _decisive_ns(run, findings)
     transcript_end_ns = max(decisive_ns, lost.sent.time) if lost else decisive_ns
@@ -130,14 +130,14 @@ def _explain(run: StoredRun, name: str, check: CheckResult, lookup: "_RowLookup"
 
     return Explanation(
         name=printable(name),
-        valid=check.valid,
+        result=check.result,
         why=printable(check.why),
         expected=_expectation_text(name, check) if has_failed else "",
         findings=[lookup.format_finding(finding) for finding in _abridge(findings)],
         lost_message=lookup.describe_loss(lost) if lost else "",
         fault=fault,
         next_command=command,
-        result=check,
+        check=check,
     )
 
 

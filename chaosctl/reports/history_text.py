@@ -47,14 +47,14 @@ def text_of(history: CheckedHistory) -> Iterator[str]:
     """Yield the lines, the verdicts first."""
     description = f"{history.model}, {len(history.recording.operations)} rows of {history.format}"
     for name, check in history.checks.items():
-        yield printable(f"{check.valid.upper():8}{name}: {check.why}")
+        yield printable(f"{check.result.upper():8}{name}: {check.why}")
     yield printable(f"        {history.path} ({description})")
     yield from (printable(f"        {note}") for note in history.notes)
     if not history.has_times and any(check.evidence for check in history.checks.values()):
         yield "        The rows have no times. chaosctl counts one millisecond per row."
 
     for name, check in history.checks.items():
-        if check.valid == "pass" or not check.evidence:
+        if check.result == "pass" or not check.evidence:
             continue
         yield ""
         yield printable(f"{name}: {check.why}")

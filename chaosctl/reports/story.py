@@ -117,7 +117,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         return
 
     must_fail = run.experiment.expect.violates
-    failed = {name: check for name, check in verdict.checks.items() if check.valid == "fail"}
+    failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
     yield from _missing_failures(verdict, [name for name in must_fail if name not in failed])
 
     match verdict.verdict:
@@ -141,7 +141,7 @@ def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterat
     `not_failed` has the checks that must fail, but passed or stayed unknown. An unknown check is mentioned only if the
     run failed for another reason. Otherwise the reasons for the unknown verdict explain it.
     """
-    passed = [name for name in not_failed if verdict.checks[name].valid == "pass"]
+    passed = [name for name in not_failed if verdict.checks[name].result == "pass"]
     if verdict.expected == "fail" and (passed or verdict.verdict == "pass"):
         subject = ", ".join(passed) or "A check"
         yield printable(f"{subject} should have failed, but did not.")
@@ -161,7 +161,7 @@ def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:
 def _why_failed(run: StoredRun, failed: list[str]) -> Iterator[str]:
     """Explain the first failed check or threshold, and name the others."""
     assert run.verdict is not None, "only a verdict fails"
-    unmet = [threshold for threshold in run.verdict.thresholds if threshold.valid == "fail"]
+    unmet = [threshold for threshold in run.verdict.thresholds if threshold.result == "fail"]
     if failed:
         yield printable(f"{failed[0]}: {run.verdict.checks[failed[0]].why}")
     elif unmet:
@@ -183,10 +183,10 @@ def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
 def _pass_summary(verdict: VerdictDocument) -> str:
     sentences = []
     if checks := verdict.checks.values():
-        passed = sum(check.valid == "pass" for check in checks)
+        passed = sum(check.result == "pass" for check in checks)
         sentences.append(f"{passed} of {len(checks)} {plural(len(checks), 'check')} passed.")
     if thresholds := verdict.thresholds:
-        met = sum(threshold.valid == "pass" for threshold in thresholds)
+        met = sum(threshold.result == "pass" for threshold in thresholds)
         sentences.append(f"{met} of {len(thresholds)} {plural(len(thresholds), 'threshold')} met.")
     return " ".join(sentences)
 

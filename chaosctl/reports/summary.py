@@ -56,9 +56,9 @@ DEFAULT_METRICS = (
 
 
 class ResultLine(msgspec.Struct, frozen=True):
-    """The result of one check or threshold. `valid` is pass, fail or unknown."""
+    """The result of one check or threshold. `result` is pass, fail or unknown."""
 
-    valid: str
+    result: str
     name: str
     text: str
 
@@ -85,26 +85,26 @@ class MetricTable(NamedTuple):
 def check_lines(run: StoredRun) -> list[ResultLine]:
     """Return the result of each check, the worst first."""
     results = run.verdict.checks if run.verdict is not None else {}
-    lines = [ResultLine(check.valid, printable(name), printable(check.why)) for name, check in results.items()]
-    return sorted(lines, key=lambda line: _worst_first(line.valid))
+    lines = [ResultLine(check.result, printable(name), printable(check.why)) for name, check in results.items()]
+    return sorted(lines, key=lambda line: _worst_first(line.result))
 
 
 def threshold_lines(run: StoredRun) -> list[ResultLine]:
     """Return each threshold with its measured value, the worst first."""
     results = run.verdict.thresholds if run.verdict is not None else []
-    return sorted(thresholds_of(run, results), key=lambda line: _worst_first(line.valid))
+    return sorted(thresholds_of(run, results), key=lambda line: _worst_first(line.result))
 
 
 def thresholds_of(run: StoredRun, results: Sequence[ThresholdResult]) -> list[ResultLine]:
     """Return the given thresholds with their measured values, in the same order."""
     return [
-        ResultLine(threshold.valid, _threshold_name(threshold), _threshold_text(run, threshold))
+        ResultLine(threshold.result, _threshold_name(threshold), _threshold_text(run, threshold))
         for threshold in results
     ]
 
 
-def _worst_first(valid: str) -> int:
-    return {"fail": 0, "unknown": 1}.get(valid, 2)
+def _worst_first(result: str) -> int:
+    return {"fail": 0, "unknown": 1}.get(result, 2)
 
 
 def _threshold_name(threshold: ThresholdResult) -> str:
@@ -182,7 +182,7 @@ def thresholds_by_cell(run: StoredRun) -> dict[tuple[str, str], list[ResultLine]
         if not threshold.f:
             label = _row_name(run, threshold.metric, threshold.type, threshold.side)
             bounds = format_bounds(threshold.min, threshold.max, unit_of(run, threshold.metric))
-            line = ResultLine(threshold.valid, label, bounds)
+            line = ResultLine(threshold.result, label, bounds)
             by_cell.setdefault((label, threshold.phase), []).append(line)
     return by_cell
 

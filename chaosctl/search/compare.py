@@ -70,8 +70,8 @@ class ColumnResult(SeedResult, kw_only=True):
             is_suspected=verdict.is_suspected,
             violated=verdict.violated,
             checked=(
-                *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
-                *(threshold.metric for threshold in verdict.thresholds if threshold.valid != "unknown"),
+                *(name for name, check in verdict.checks.items() if check.result != "unknown"),
+                *(threshold.metric for threshold in verdict.thresholds if threshold.result != "unknown"),
             ),
             metrics=flatten_metrics(metrics),
             lower_bounds=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),

@@ -163,7 +163,7 @@ def try_schedule(job: ScheduleJob) -> ScheduleResult:
         why=verdict.why,
         is_suspected=verdict.is_suspected,
         extended_experiment=None if plan.experiment is faulty else plan.experiment,
-        violated=tuple(name for name, check in verdict.checks.items() if check.valid == "fail"),
+        violated=tuple(name for name, check in verdict.checks.items() if check.result == "fail"),
         missed=_count_effective_faults(recording) < placed_fault_count,
         reached=tuple(reached_sites(recording, job.occurrences)) if needs_sites else (),
         cpu_s=time.process_time() - started,

@@ -131,7 +131,7 @@ def test_own_fault_metric_and_workload_work_together(repository):
 def test_check_example_sees_an_edit_of_an_imported_file(repository):
     for code, verdict in ((BUGGY_IDS, "fail"), (FIXED_IDS, "pass")):
         write_with_sibling(repository, code.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
-        assert simulate(repository / "ids.toml", ALWAYS_UNSYNCED).checks["ids_grow.py"].valid == verdict
+        assert simulate(repository / "ids.toml", ALWAYS_UNSYNCED).checks["ids_grow.py"].result == verdict
 
 
 @pytest.mark.parametrize(

@@ -90,8 +90,8 @@ def without_broken_variant(text: str) -> str:
 
 def failure_names(verdict: VerdictDocument) -> set[str]:
     """Return the names of the failed checks and thresholds."""
-    checks = {name for name, check in verdict.checks.items() if check.valid == "fail"}
-    return checks | {threshold.metric for threshold in verdict.thresholds if threshold.valid == "fail"}
+    checks = {name for name, check in verdict.checks.items() if check.result == "fail"}
+    return checks | {threshold.metric for threshold in verdict.thresholds if threshold.result == "fail"}
 
 
 # Running a mutant in place of its pattern.

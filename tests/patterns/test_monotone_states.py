@@ -21,5 +21,5 @@ def test_illegal_transition_is_reported(experiment, states, simulate):
     run = simulate(experiment)
     assert run.as_expected, run.why
     check = run.finished.verdict.checks["monotone-states"]
-    assert check.valid == "fail"
+    assert check.result == "fail"
     assert check.why.endswith(f"reported c1-1 as {states}.")

@@ -51,10 +51,10 @@ def _failed_verdict():
         "why": "election-safety failed",
         "reasons": ["availability was below its limit"],
         "checks": {
-            "terms-grow": {"valid": "pass", "why": "2 terms"},
-            "progress": {"valid": "unknown", "why": "nobody asked"},
+            "terms-grow": {"result": "pass", "why": "2 terms"},
+            "progress": {"result": "unknown", "why": "nobody asked"},
             "election-safety": {
-                "valid": "fail",
+                "result": "fail",
                 "why": "two leaders in term 1",
                 "evidence": [finding],
             },
@@ -66,8 +66,8 @@ def _failed_verdict():
                 "min": 0.95,
                 "value": 0.94996,
                 "samples": 40,
-                "valid": "fail",
+                "result": "fail",
             },
-            {"metric": "takeover-time", "max": 1, "value": None, "samples": 0, "valid": "unknown", "why": "no crash"},
+            {"metric": "takeover-time", "max": 1, "value": None, "samples": 0, "result": "unknown", "why": "no crash"},
         ],
     }

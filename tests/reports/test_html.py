@@ -81,7 +81,7 @@ def test_node_output_is_escaped(open_page, store):
     builder.call(10, 5, "ok", node=INJECTION, value=INJECTION)
     builder.fault(20, 40, "crash", name=INJECTION, targets=[INJECTION])
     finding = {"text": INJECTION, "operations": [0], "time_ns": 10_000_000}
-    check = {"valid": "fail", "why": INJECTION, "evidence": [finding]}
+    check = {"result": "fail", "why": INJECTION, "evidence": [finding]}
     browser = open_page(
         store(builder, {"verdict": "fail", "why": INJECTION, "reasons": [INJECTION], "checks": {INJECTION: check}})
     )

@@ -61,7 +61,7 @@ def test_value_is_not_rounded_up_to_its_threshold(store):
 def test_threshold_names_its_type(store):
     builder, verdict = failed_run()
     of_type = {"metric": "abort-rate", "type": "check-back", "phase": "faults"}
-    verdict["thresholds"].append(of_type | {"max": 0.5, "value": 0.75, "samples": 8, "valid": "fail"})
+    verdict["thresholds"].append(of_type | {"max": 0.5, "value": 0.75, "samples": 8, "result": "fail"})
     text = unwrapped(terminal_report(store(builder, verdict)))
     assert "abort-rate check-back (faults) 0.75, threshold: at most 0.5 (8 samples)" in text
 
@@ -268,6 +268,6 @@ def test_evidence_does_not_repeat_the_time(store):
 
 def test_a_threshold_line_marks_a_lower_bound(store):
     builder, verdict = failed_run()
-    bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "valid": "fail"}
+    bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "result": "fail"}
     verdict["thresholds"].append(bound)
     assert "recovery-time >= 2" in unwrapped(terminal_report(store(builder, verdict)))

@@ -26,7 +26,7 @@ from tests.reports.samples import HOSTILE_TEXT
 
 FAILED_VERDICT = {
     "verdict": "fail",
-    "checks": {"effects": {"valid": "fail", "evidence": [{"text": "paid twice", "operations": [1]}]}},
+    "checks": {"effects": {"result": "fail", "evidence": [{"text": "paid twice", "operations": [1]}]}},
 }
 
 

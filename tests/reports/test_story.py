@@ -62,7 +62,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     builder = RunBuilder(timeout=2).fault(FAULT_START_MS, FAULT_END_MS, "pause", targets=["n1"])
     for at_ms in range(0, 3000, 100):
         builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
-    threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "valid": "pass"}
+    threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
     metrics = story_of(store(builder, PASS | {"thresholds": [threshold]})).metrics
     assert [(metric.name, metric.value) for metric in metrics] == [
         ("availability", "100 %"),
@@ -130,7 +130,7 @@ def test_availability_mentions_startup(store, failed_until_ms):
 
 
 def test_expected_failure_comes_first_and_is_not_red(store):
-    checks = {name: {"valid": "fail", "why": f"{name} is wrong."} for name in ("validity", "election-safety")}
+    checks = {name: {"result": "fail", "why": f"{name} is wrong."} for name in ("validity", "election-safety")}
     run = store(RunBuilder().call(at_ms=0, took_ms=5), PASS | {"verdict": "fail", "expected": "fail", "checks": checks})
     run.experiment.expect.violates = ["election-safety"]
     assert story_of(run).reasons == ("election-safety: election-safety is wrong.", "Also failed: validity")
@@ -177,7 +177,7 @@ def test_evidence_names_the_lost_message(store):
 
     operations = builder.recording.operations
     findings = [{"text": "it", "operations": [row.index], "time_ns": row.time} for row in operations]
-    check = {"valid": "fail", "why": "n3 returned an old value.", "evidence": findings}
+    check = {"result": "fail", "why": "n3 returned an old value.", "evidence": findings}
     run = store(builder, PASS | {"verdict": "fail", "checks": {"linearizable": check}})
 
     (explanation,) = explain_checks(run, UNICODE)
@@ -207,7 +207,7 @@ def test_evidence_names_the_latest_fault(store, at_ms, fault):
     for number in range(1, 9):
         crash_ms = 1000 * number
         builder.fault(crash_ms, crash_ms + 100, "crash", name=f"killed-{number}", targets=[f"n{number}"])
-    check = {"valid": "fail", "why": "wrong.", "evidence": [{"text": "it", "time_ns": at_ms * MS}]}
+    check = {"result": "fail", "why": "wrong.", "evidence": [{"text": "it", "time_ns": at_ms * MS}]}
     run = store(builder, PASS | {"verdict": "fail", "checks": {"x": check}})
 
     (explanation,) = explain_checks(run, UNICODE)
@@ -240,13 +240,13 @@ def test_stale_final_read_is_explained(store, service, cause):
     builder.call(at_ms=0, took_ms=2, f="add", value=3)
     builder.call(at_ms=5000, took_ms=20, value=0, final=True)
     builder.message(5005, "n1", service, type="read")
-    failed = {"counter-sums": {"valid": "fail", "why": "n1 returned 0."}}
+    failed = {"counter-sums": {"result": "fail", "why": "n1 returned 0."}}
     run = store(builder, PASS | {"verdict": "fail", "why": "n1 returned 0.", "checks": failed})
     assert story_of(run).reasons[1].startswith(cause)
 
 
 def test_broadcast_shows_stable_latency(store):
-    checks = {"set-full": {"valid": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
+    checks = {"set-full": {"result": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
     run = store(RunBuilder(pattern="").call(at_ms=0, took_ms=2), PASS | {"checks": checks})
     highlights = {metric.name: metric for metric in story_of(run).metrics}
     assert highlights["stable-latency"].value == "325 ms"

@@ -49,7 +49,7 @@ def run_with(on_processes, tmp_path):
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     run = run_with(behaviour)
     assert run.as_expected, run.why
-    assert {check.valid for check in run.finished.verdict.checks.values()} == {"pass"}, run.why
+    assert {check.result for check in run.finished.verdict.checks.values()} == {"pass"}, run.why
 
 
 @pytest.mark.parametrize(

@@ -148,7 +148,7 @@ def test_counterexample_reproduces(tmp_path: Path) -> None:
         assert len(counterexample.schedule) == 1
     experiment = load_file(path, catalogue())
     _, verdict = judge_in_simulation(plan_of(experiment, experiment.seed or 0, TWO_PHASE_COMMIT), messages_wanted=False)
-    assert tuple(name for name, check in verdict.checks.items() if check.valid == "fail") == shortest.violated
+    assert tuple(name for name, check in verdict.checks.items() if check.result == "fail") == shortest.violated
     assert verdict.why == shortest.why
 
 

@@ -178,7 +178,7 @@ def run(tmp_path, monkeypatch):
 @pytest.mark.parametrize(("bug", "expected"), [("none", "pass"), ("twice", "fail")])
 def test_lost_answers_show_whether_a_payment_is_idempotent(run, bug, expected):
     check = run(SHOP, f"system.environment.BUG={bug}").verdict.checks["effects"]
-    assert check.valid == expected, check.why
+    assert check.result == expected, check.why
 
 
 @pytest.mark.conformance
@@ -314,7 +314,7 @@ def test_an_example_is_as_expected(run, name, expected):
         pytest.importorskip("celery")
     result = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"])
     verdict = result.verdict
-    assert verdict.checks["effects"].valid == expected, verdict.why
+    assert verdict.checks["effects"].result == expected, verdict.why
     assert is_as_expected(replace(verdict, expected=expected, as_expected=verdict.verdict == expected)), verdict.why
 
 

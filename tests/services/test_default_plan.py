@@ -56,7 +56,7 @@ ready = "http://{{listen:80}}/"
 def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_path):
     finished = run_service(tmp_path, "lock", "forgets-owner", "system.nodes=1", "duration=2.1s", "workload.timeout=10s")
     recording = finished.recording
-    assert finished.verdict.checks["mutual-exclusion"].valid == "fail"
+    assert finished.verdict.checks["mutual-exclusion"].result == "fail"
     assert [row.fault for row in step_rows(recording)] == ["crash-all"]
     assert "Not tried: reset, delay, partition (there is only one node)." in untested_notes(recording)
 
@@ -79,7 +79,7 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
 )
 def test_an_ordinary_bug_is_found(tmp_path, kind, bug, nodes, check):
     verdict = run_service(tmp_path, kind, bug, f"system.nodes={nodes}").verdict
-    assert verdict.checks[check].valid == "fail"
+    assert verdict.checks[check].result == "fail"
 
 
 @pytest.mark.conformance

@@ -60,7 +60,7 @@ def test_a_correct_store_passes_under_packet_faults(tmp_path):
     finished = run_one(plan, tmp_path, simulate=False)
 
     assert is_as_expected(finished.verdict), finished.verdict.reasons
-    assert finished.verdict.checks["linearizable"].valid == "pass"
+    assert finished.verdict.checks["linearizable"].result == "pass"
     assert all(row.touched for row in finished.recording.faults if row.phase == "healed")
     assert json.loads((finished.folder / "run.json").read_text())["mechanism"] == "packets"
     captured = packets_per_interface((finished.folder / "packets.pcapng").read_bytes())

@@ -76,7 +76,7 @@ def run_example(tmp_path, monkeypatch):
 )
 def test_only_majority_writes_survive_a_partition(run_example, name, valid):
     verdict = run_example(f"kvd/{name}.toml", *DURATION_OVERRIDES).verdict
-    assert verdict.checks["linearizable"].valid == valid
+    assert verdict.checks["linearizable"].result == valid
 
 
 @pytest.mark.scaled
@@ -93,7 +93,7 @@ def test_two_primaries_fail_the_checks(run_example, name, may_fail):
     """Which of the checks in `may_fail` fail depends on timing, but at least one must."""
     checks = run_example(f"failover/{name}.toml", *DURATION_OVERRIDES).verdict.checks
 
-    failed = {check_name for check_name, check in checks.items() if check.valid == "fail"}
+    failed = {check_name for check_name, check in checks.items() if check.result == "fail"}
     assert failed <= may_fail
     assert bool(failed) == bool(may_fail)
 
@@ -102,7 +102,7 @@ def test_two_primaries_fail_the_checks(run_example, name, may_fail):
 def test_a_crashed_service_comes_back_with_its_data(run_example):
     crash = '[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
     finished = run_example("kvd/majority.toml", "duration=3s", f"faults={crash}")
-    assert finished.verdict.checks["linearizable"].valid == "pass"
+    assert finished.verdict.checks["linearizable"].result == "pass"
     ready = [event.node for event in finished.recording.events if event.event == "ready"]
     assert sorted(ready) == ["n1", "n1", "n2", "n2", "n3", "n3"]
 
@@ -221,7 +221,7 @@ def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeyp
 @pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd")
 def test_etcd_and_its_leader_are_tested_from_toml_alone(run_example):
     finished = run_example("etcd/gateway.toml")
-    assert finished.verdict.checks["linearizable"].valid == "pass"
+    assert finished.verdict.checks["linearizable"].result == "pass"
     assert {row.f for row in finished.recording.operations if row.type == "ok"} == {"read", "write", "cas"}
     assert any(row.phase == "applied" for row in finished.recording.faults)
 
@@ -230,7 +230,7 @@ def test_etcd_and_its_leader_are_tested_from_toml_alone(run_example):
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="needs Redis")
 def test_setup_forms_a_cluster_whose_replicas_go_stale(run_example):
     finished = run_example("redis/replicated.toml", "system.service.options.read_replicas=true")
-    assert finished.verdict.checks["linearizable"].valid == "fail"
+    assert finished.verdict.checks["linearizable"].result == "fail"
     assert {event.node for event in finished.recording.events if event.event == "became_leader"} == {"n1"}
 
 

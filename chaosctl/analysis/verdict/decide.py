@@ -47,8 +47,8 @@ def judge(
         text = "Nothing was checked. Name checks or thresholds in [expect]."
         doubts.insert(0, _Reason(text, cause="nothing-checked"))
 
-    verdicts = [check.valid for check in checks.values()]
-    verdicts += [Verdict(threshold.valid) for threshold in thresholds]
+    verdicts = [check.result for check in checks.values()]
+    verdicts += [Verdict(threshold.result) for threshold in thresholds]
     if doubts:
         verdicts.append(Verdict.UNKNOWN)
     verdict = Verdict.worst(verdicts)
@@ -131,7 +131,7 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     result = decide_overdue(result, recording)
     result = replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
 
-    if must_fail and result.valid is Verdict.PASS:
+    if must_fail and result.result is Verdict.PASS:
         # A planted bug may show only if events happen in an exact order, and a busy machine can change that order.
         busy = describe_busy_machine(recording)
         if busy and describe_disturbance(recording):
@@ -185,8 +185,10 @@ def _main_reason(
     doubts: Sequence[_Reason],
 ) -> _Reason:
     """Return the first reason for the verdict. `checks` must be in report order."""
-    check_reasons = [_reason_from(name, result) for name, result in checks.items() if result.valid is verdict]
-    threshold_reasons = [_reason_from(result.metric, result) for result in thresholds if result.valid == verdict.value]
+    check_reasons = [_reason_from(name, check) for name, check in checks.items() if check.result is verdict]
+    threshold_reasons = [
+        _reason_from(threshold.metric, threshold) for threshold in thresholds if threshold.result == verdict.value
+    ]
     match verdict:
         case Verdict.FAIL:
             return (check_reasons + threshold_reasons)[0]
@@ -220,14 +222,14 @@ def _compare_with_expectation(
         return exit_code_for(verdict, expected), None
 
     # A failure is expected: some check must have failed, and so must each one that the experiment names.
-    failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
+    failed = [name for name, check in checks.items() if check.result is Verdict.FAIL]
     if not failed:
         # A missed threshold also makes the verdict `fail`, but it is not the failure that the experiment expects.
         exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
         return exit_code, _Reason("A failure was expected.")
-    if wrongly_passed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
+    if wrongly_passed := [name for name in expect.violates if checks[name].result is Verdict.PASS]:
         return ExitCode.REGRESSED, _Reason(f"{', '.join(wrongly_passed)} should have failed, but did not.")
-    if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
+    if undecided := [name for name in expect.violates if checks[name].result is Verdict.UNKNOWN]:
         return ExitCode.UNKNOWN, _reason_from(f"{undecided[0]} should have failed too", checks[undecided[0]])
 
     # The checks failed as expected. The thresholds must still be met.
@@ -235,7 +237,7 @@ def _compare_with_expectation(
     also_failed = [name for name in failed if name not in expect.violates]
     if expect.violates and also_failed:
         sentences.append(f"Also failed: {', '.join(also_failed)}.")
-    threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
+    threshold_verdict = Verdict.worst([Verdict(threshold.result) for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
         sentences.append("A threshold was not met.")
     remark = _Reason(" ".join(sentences)) if sentences else None

@@ -165,7 +165,7 @@ def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: 
 
 def as_suspected(result: CheckResult, reason: str) -> CheckResult:
     """Return a finding as unknown: it may be a bug, but `reason` can explain it too."""
-    return replace(result, valid=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
+    return replace(result, result=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
 
 
 def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:

@@ -73,7 +73,7 @@ def most_severe(results: Iterable[CheckResult | None]) -> CheckResult | None:
     def most_severe_first(result: CheckResult) -> tuple[int, float]:
         # Violations and overdue results both fail. A violation has no time, and -inf sorts it before the others.
         since_ns = result.overdue.since_ns if result.overdue else -math.inf
-        return SEVERITY_ORDER.index(result.valid), since_ns
+        return SEVERITY_ORDER.index(result.result), since_ns
 
     return min((result for result in results if result is not None), key=most_severe_first, default=None)
 

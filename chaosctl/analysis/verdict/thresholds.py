@@ -30,29 +30,29 @@ def judge_thresholds(
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
     results = [_judge_threshold(threshold, metrics) for threshold in thresholds]
     disturbance = describe_disturbance(recording)
-    for result in results:
-        if disturbance and _machine_may_explain(result):
-            result.is_suspected = result.valid == Verdict.FAIL  # It may still be a real failure.
-            result.valid = Verdict.UNKNOWN.value
-            result.why = disturbance
-            result.disturbance = disturbance
+    for judged in results:
+        if disturbance and _machine_may_explain(judged):
+            judged.is_suspected = judged.result == Verdict.FAIL  # It may still be a real failure.
+            judged.result = Verdict.UNKNOWN.value
+            judged.why = disturbance
+            judged.disturbance = disturbance
     return results
 
 
-def _machine_may_explain(result: ThresholdResult) -> bool:
+def _machine_may_explain(judged: ThresholdResult) -> bool:
     """Return whether the result of a disturbed run could be different on an idle machine."""
-    if result.value is None or depends_on_time(result.metric):
+    if judged.value is None or depends_on_time(judged.metric):
         return True
     # The metric counts damage, such as lost writes. Delays cause none, so a value above `max` is a real failure.
     # But an experiment can demand damage with `min`, and delays can change the order of events that leads to it.
-    return result.min is not None and result.value < result.min
+    return judged.min is not None and judged.value < judged.min
 
 
 def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
     """Compare one threshold with its value. It is unknown unless it selects exactly one value that has samples."""
-    result = ThresholdResult(
+    judged = ThresholdResult(
         metric=threshold.metric,
-        valid=Verdict.UNKNOWN.value,
+        result=Verdict.UNKNOWN.value,
         phase=threshold.phase,
         side=threshold.side,
         f=threshold.f,
@@ -63,24 +63,24 @@ def _judge_threshold(threshold: Threshold, metrics: RunMetrics) -> ThresholdResu
 
     selected = _select_type(threshold, _select_slice(threshold, metrics))
     if len(selected) > 1:
-        result.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
-        return result
+        judged.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
+        return judged
 
     measured = selected[0] if selected else MeasuredValue(value=None)
-    result.value = measured.value
-    result.samples = measured.samples
-    if result.value is None or not result.samples:
-        result.why = _why_no_value(threshold)
-        return result
+    judged.value = measured.value
+    judged.samples = measured.samples
+    if judged.value is None or not judged.samples:
+        judged.why = _why_no_value(threshold)
+        return judged
 
     unit = metrics[threshold.metric].unit
-    result.is_lower_bound = measured.is_lower_bound
-    if result.is_lower_bound and not _is_conclusive(threshold, result.value):
-        result.why = f"At least {result.value:g} {unit}: the run shows only a lower bound."
-        return result
-    result.valid, why = _compare(threshold, result.value, unit)
-    result.why = f">= {why}" if result.is_lower_bound else why
-    return result
+    judged.is_lower_bound = measured.is_lower_bound
+    if judged.is_lower_bound and not _is_conclusive(threshold, judged.value):
+        judged.why = f"At least {judged.value:g} {unit}: the run shows only a lower bound."
+        return judged
+    judged.result, why = _compare(threshold, judged.value, unit)
+    judged.why = f">= {why}" if judged.is_lower_bound else why
+    return judged
 
 
 def _select_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:

@@ -65,13 +65,15 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
 
     annotations = []
     for number, threshold in enumerate(summary.thresholds_of(run, verdict.thresholds)):
-        if threshold.valid != "pass":
+        if threshold.result != "pass":
             position = positions.get(("expect", "thresholds", number))
             line = expect_line if position is None else position.line
-            annotations.append(format_annotation(threshold.valid, file, line, threshold.name, threshold.text))
+            annotations.append(format_annotation(threshold.result, file, line, threshold.name, threshold.text))
     for name, check in verdict.checks.items():
-        if check.valid != "pass":
-            annotations.append(format_annotation(check.valid, file, expect_line, printable(name), printable(check.why)))
+        if check.result != "pass":
+            annotations.append(
+                format_annotation(check.result, file, expect_line, printable(name), printable(check.why))
+            )
 
     if not annotations:  # For example, everything passed although a failure was expected.
         story = story_of(run)

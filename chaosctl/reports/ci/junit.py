@@ -90,17 +90,17 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     _set_text(result, lines)
 
 
-def _add_case(suite: Element, run: StoredRun, group: str, result: ResultLine, lines: list[str]) -> None:
+def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines: list[str]) -> None:
     """Add the test case for a check or threshold, with `lines` of evidence."""
-    case = SubElement(suite, "testcase", classname=f"{suite.get('name')}.{group}", name=result.name)
+    case = SubElement(suite, "testcase", classname=f"{suite.get('name')}.{group}", name=row.name)
     is_expected = run.verdict is not None and run.verdict.as_expected
-    if result.valid == "unknown":
-        SubElement(case, "skipped", message=f"unknown: {result.text}")
-    elif result.valid == "fail" and not is_expected:
-        _set_text(SubElement(case, "failure", message=result.text, type=group), lines)
+    if row.result == "unknown":
+        SubElement(case, "skipped", message=f"unknown: {row.text}")
+    elif row.result == "fail" and not is_expected:
+        _set_text(SubElement(case, "failure", message=row.text, type=group), lines)
     else:
-        notes = ["failed, as the experiment expects"] if result.valid == "fail" else []
-        _set_text(SubElement(case, "system-out"), [*notes, result.text, *lines])
+        notes = ["failed, as the experiment expects"] if row.result == "fail" else []
+        _set_text(SubElement(case, "system-out"), [*notes, row.text, *lines])
 
 
 def _set_text(element: Element, lines: Sequence[str]) -> None:

@@ -112,7 +112,7 @@ def _result_table(title: str, results: list[ResultLine]) -> list[str]:
     if not results:
         return []
     rows = [
-        f"| {UNICODE.verdicts.get(row.valid, '!')} {escape(row.valid)} | {escape(row.name)} | {escape(row.text)} |"
+        f"| {UNICODE.verdicts.get(row.result, '!')} {escape(row.result)} | {escape(row.name)} | {escape(row.text)} |"
         for row in results
     ]
     return ["\n".join([f"### {title}", "", "| | | |", "|---|---|---|", *rows])]
@@ -146,7 +146,7 @@ def _metric_blocks(run: StoredRun) -> list[str]:
 def _evidence_blocks(run: StoredRun) -> list[str]:
     sections = []
     for check in explain_checks(run, UNICODE):
-        heading = f"### {UNICODE.verdicts.get(check.valid, '!')} {escape(check.name)}: {escape(check.why)}"
+        heading = f"### {UNICODE.verdicts.get(check.result, '!')} {escape(check.name)}: {escape(check.why)}"
         sections.append("\n".join([heading, "", *(f"- {escape(line)}" for line in check.lines())]))
     return sections
 

@@ -134,11 +134,11 @@ class _CheckSection(NamedTuple):
     full_drawing: Markup | None
 
 
-def _check_section(run: StoredRun, check: Explanation) -> _CheckSection:
-    preview = drawing_of(run.recording, check.result, MAX_PREVIEW_OPERATIONS)
-    full_drawing = drawing_of(run.recording, check.result)
+def _check_section(run: StoredRun, explanation: Explanation) -> _CheckSection:
+    preview = drawing_of(run.recording, explanation.check, MAX_PREVIEW_OPERATIONS)
+    full_drawing = drawing_of(run.recording, explanation.check)
     return _CheckSection(
-        explanation=check,
+        explanation=explanation,
         drawing=_markup(preview),
         full_drawing=_markup(full_drawing) if full_drawing != preview else None,
     )

@@ -25,7 +25,7 @@ from chaosctl.support.text import printable
 def diagram_of(run: StoredRun) -> Diagram | None:
     """Return the diagram of the first failed check, or else of the first fault. None if there is nothing to draw."""
     checks = run.verdict.checks if run.verdict else {}
-    failures = {name: check for name, check in checks.items() if check.valid == "fail"}
+    failures = {name: check for name, check in checks.items() if check.result == "fail"}
     name = next(iter(in_report_order(failures, run.experiment.expect.violates)), "")
     failed = failures.get(name)
     try:

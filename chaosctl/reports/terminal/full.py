@@ -138,31 +138,31 @@ def _check_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bo
     parts: list[RenderableType] = []
     is_expected = run.verdict is not None and run.verdict.as_expected
     for explanation in explain_checks(run, symbols):
-        result = ResultLine(explanation.valid, explanation.name, explanation.why)
+        result = ResultLine(explanation.result, explanation.name, explanation.why)
         parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
         parts += [_evidence_table(explanation, show_all=show_all), ""]
 
-    thresholds = [threshold for threshold in summary.threshold_lines(run) if threshold.valid != "pass" or show_all]
+    thresholds = [threshold for threshold in summary.threshold_lines(run) if threshold.result != "pass" or show_all]
     for threshold in thresholds:
-        result = ResultLine(threshold.valid, f"threshold {threshold.name}", threshold.text)
+        result = ResultLine(threshold.result, f"threshold {threshold.name}", threshold.text)
         parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
     if thresholds:
         parts.append("")
 
-    passed = [check.name for check in summary.check_lines(run) if check.valid == "pass"]
+    passed = [check.name for check in summary.check_lines(run) if check.result == "pass"]
     if passed:
         parts += [_passed_checks(passed, symbols, width), ""]
     return Group(*parts)
 
 
-def _result_heading(result: ResultLine, symbols: Symbols, width: int, *, is_expected: bool) -> RenderableType:
+def _result_heading(line: ResultLine, symbols: Symbols, width: int, *, is_expected: bool) -> RenderableType:
     """Lay out a result on one line if it fits, otherwise with the text indented below the name."""
-    style = verdict_style(result.valid, is_expected=is_expected)
-    name = Text(f"{symbols.verdicts.get(result.valid, '!')} {result.name}", style=style, overflow="fold")
-    suffix = f"  {result.text}"
+    style = verdict_style(line.result, is_expected=is_expected)
+    name = Text(f"{symbols.verdicts.get(line.result, '!')} {line.name}", style=style, overflow="fold")
+    suffix = f"  {line.text}"
     if len(name) + len(suffix) <= width:
         return name.append(suffix, style="default")
-    return Group(name, paragraph_of(result.text, width))
+    return Group(name, paragraph_of(line.text, width))
 
 
 def _evidence_table(explanation: Explanation, *, show_all: bool) -> RenderableType:

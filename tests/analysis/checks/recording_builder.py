@@ -19,7 +19,7 @@ Operations of clients are added with `call`. As in Jepsen, `f` is the name of an
 "fail" (it had no effect) or "info" (indeterminate: it may have had an effect):
 
     run = RecordingBuilder().call("write", 0, 10, value=1).call("read", 20, 30, result=1)
-    assert run.check("linearizable").valid == "pass"
+    assert run.check("linearizable").result == "pass"
 """
 
 import json

@@ -63,7 +63,7 @@ def parse_request(text: str) -> tuple[str, dict[str, int] | None]:
     ],
 )
 def test_acknowledged_entries_are_in_every_statement(operations, statements, verdict):
-    assert parse_account(operations, *statements).check("acknowledged-kept").valid == verdict
+    assert parse_account(operations, *statements).check("acknowledged-kept").result == verdict
 
 
 def test_loss_evidence_names_the_nodes():
@@ -98,7 +98,7 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     deposit = {"number": 1, "amount": 20}
     run = RecordingBuilder(events, nodes, options={"rule": rule})
     run.call("deposit", 5, 100, value=deposit, result=deposit | {"place": 2, "balance": 120})
-    assert run.check("acknowledged-copied").valid == verdict
+    assert run.check("acknowledged-copied").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     ],
 )
 def test_statement_explains_every_answer(operations, statements, verdict):
-    assert parse_account(operations, *statements).check("statement-order").valid == verdict
+    assert parse_account(operations, *statements).check("statement-order").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -135,4 +135,4 @@ def test_statement_explains_every_answer(operations, statements, verdict):
     ],
 )
 def test_overdraft_counts_only_certain_withdrawals(operations, verdict):
-    assert parse_account(operations).check("never-overdrawn").valid == verdict
+    assert parse_account(operations).check("never-overdrawn").result == verdict

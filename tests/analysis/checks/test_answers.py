@@ -50,12 +50,12 @@ class RequestsToN2(RecordingBuilder):
         return self
 
     def verdict(self) -> str:
-        return self.check("answers").valid
+        return self.check("answers").result
 
 
 def test_a_silent_node_fails_and_is_named():
     result = RequestsToN2().answer_requests(at_ms=0).ignore_requests(at_ms=1000).check("answers")
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert result.why == 'n2 never answered 3 requests, although no fault was near. The first was "write" at 1.000 s.'
 
 
@@ -118,20 +118,20 @@ def test_the_exit_of_a_node_explains_silence(events):
 def test_malformed_answers_fail_and_the_first_is_shown():
     run = RequestsToN2().events('@5 !n1 malformed-answer why="a_read_ok_without_value"')
     result = run.check("answers")
-    assert (result.valid, result.why) == ("fail", "n1 sent a malformed answer: a_read_ok_without_value.")
+    assert (result.result, result.why) == ("fail", "n1 sent a malformed answer: a_read_ok_without_value.")
 
 
 def test_unreadable_lines_are_named_as_the_cause_of_silence():
     run = RequestsToN2().ignore_requests(at_ms=0).events('@5 !n2 malformed-line line={"src": why=invalid_character')
     result = run.check("answers")
-    assert (result.valid, result.why) == ("fail", "n2 sent an unreadable line: invalid_character")
+    assert (result.result, result.why) == ("fail", "n2 sent an unreadable line: invalid_character")
 
 
 def test_unmatched_answers_are_named_as_the_cause_of_silence():
     run = RequestsToN2().ignore_requests(at_ms=0).events("@5 !n2 never-asked line={...} why=nobody_asked")
     why = "n2 sent answers whose in_reply_to is not the msg_id of a request."
     result = run.check("answers")
-    assert (result.valid, result.why) == ("fail", why)
+    assert (result.result, result.why) == ("fail", why)
 
 
 @pytest.mark.parametrize(
@@ -149,14 +149,14 @@ def test_in_a_simulation_a_running_node_answers_every_request(fault, is_simulate
     run.fault(FAULT_START_MS, FAULT_END_MS, **fault)
     run.call("read", 1000, 2000, "fail:net-timeout", node="n2")
     run.call("read", 2000, 2005, node="n2")
-    assert run.check("progress").valid == expected
+    assert run.check("progress").result == expected
 
 
 def test_an_answer_before_the_sync_fails_without_a_crash():
     run = RecordingBuilder("@5 n1 voted term=1").call("write", 0, 10)
-    assert run.check("durable-answers").valid == "pass"
+    assert run.check("durable-answers").result == "pass"
     result = run.events("n1 answered_early answer=write_ok").check("durable-answers")
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert result.why == 'n1 answered "write_ok" before its disk had what the request changed.'
 
 
@@ -165,4 +165,4 @@ def test_a_simulated_node_may_take_longer_than_its_client_waits():
     run.call("read", 1000, 2000, "fail:net-timeout", node="n2")
     run.call("read", 4000, 4005, node="n2")
     run.fault(2100, 2200, kind="crash", targets=["n2"])  # It could still have answered then.
-    assert run.check("progress").valid == "pass"
+    assert run.check("progress").result == "pass"

@@ -25,7 +25,7 @@ def judge_audit(events, balances, begin_ms, end_ms, **options):
     """Return the verdict for one audit of n2 that returned `balances`."""
     run = RecordingBuilder(events, options=OPTIONS | options)
     run.call("audit", begin_ms, end_ms, node="n2", result=balances)
-    return str(run.check("local-conservation").valid)
+    return str(run.check("local-conservation").result)
 
 
 @pytest.mark.parametrize(
@@ -89,6 +89,6 @@ def test_every_audit_counts():
 
 
 def test_unknown_without_audits_or_options():
-    assert RecordingBuilder(TRANSFERS, options=OPTIONS).check("local-conservation").valid == "unknown"
+    assert RecordingBuilder(TRANSFERS, options=OPTIONS).check("local-conservation").result == "unknown"
     run = RecordingBuilder(TRANSFERS).call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105})
-    assert run.check("local-conservation").valid == "unknown"
+    assert run.check("local-conservation").result == "unknown"

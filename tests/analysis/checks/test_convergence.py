@@ -33,4 +33,4 @@ def with_final_reads(**answers: tuple[str, object]) -> RecordingBuilder:
     ],
 )
 def test_replicas_agree_on_a_written_value(answers, verdict):
-    assert with_final_reads(**answers).check("convergence").valid == verdict
+    assert with_final_reads(**answers).check("convergence").result == verdict

@@ -23,12 +23,12 @@ def test_every_answer_must_be_the_payload_of_its_own_request(answers, verdict):
     run = RecordingBuilder()
     for number, (sent, received) in enumerate(answers.items()):
         run.call("echo", number, number + 5, value=sent, result=received)
-    assert run.check("echo").valid == verdict
+    assert run.check("echo").result == verdict
 
 
 def test_an_unanswered_echo_is_no_violation():
     run = RecordingBuilder().call("echo", 0, 5, value="a", result="a").call("echo", 1, 6, "fail:net-timeout", value="b")
-    assert run.check("echo").valid == "pass"
+    assert run.check("echo").result == "pass"
 
 
 def test_the_evidence_says_which_node_answered_what():

@@ -65,7 +65,7 @@ def order_recording(effect_ids, ending="idle", pending=0, *, answers="", error="
     ],
 )
 def test_each_id_needs_one_outcome(effect_ids, answers, verdict):
-    assert judge_check("effects", order_recording(effect_ids, answers=answers)).valid == verdict
+    assert judge_check("effects", order_recording(effect_ids, answers=answers)).result == verdict
 
 
 @pytest.mark.parametrize(
@@ -81,12 +81,12 @@ def test_each_id_needs_one_outcome(effect_ids, answers, verdict):
 )
 def test_late_is_not_lost(effect_ids, ending, pending, verdict):
     result = judge_check("effects", order_recording(effect_ids, ending, pending))
-    assert result.valid == verdict
+    assert result.result == verdict
     assert "does not fit" not in result.why
 
 
 def test_a_failed_query_proves_nothing():
-    assert judge_check("effects", order_recording("//", "deadline", error="db is down")).valid == "unknown"
+    assert judge_check("effects", order_recording("//", "deadline", error="db is down")).result == "unknown"
 
 
 def test_lost_writes_excludes_late_and_unacknowledged_effects():

@@ -34,7 +34,7 @@ N1_RESTARTS = ((2100, "n1", "killed"), (3000, "n1", "ready"))
 
 
 def judge(check: str, run: RunBuilder) -> str:
-    return load_check(check).judge(run.recording).valid
+    return load_check(check).judge(run.recording).result
 
 
 def test_a_run_without_a_crash_is_complete():

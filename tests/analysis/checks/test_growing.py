@@ -45,7 +45,7 @@ def test_ids_are_compared_as_json(ids, expected):
     run = RecordingBuilder()
     for number, generated_id in enumerate(ids):
         run.call("generate", number, number + 1, result=generated_id)
-    assert run.check("unique-ids").valid == expected
+    assert run.check("unique-ids").result == expected
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_ids_are_compared_as_json(ids, expected):
     ],
 )
 def test_lost_duplicate_and_unknown_elements_fail(text, expected):
-    assert parse_operations(text).check("set-full").valid == expected
+    assert parse_operations(text).check("set-full").result == expected
 
 
 @pytest.mark.parametrize(
@@ -99,12 +99,12 @@ def test_evidence_and_reason_name_the_same_element(text, why, evidence):
 
 def test_staleness_is_measured():
     result = parse_operations("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").check("set-full")
-    assert (result.valid, result.counts["stale"], result.counts["stable_ms_max"]) == ("pass", 1, 195)
+    assert (result.result, result.counts["stale"], result.counts["stable_ms_max"]) == ("pass", 1, 195)
 
 
 def test_elements_on_a_crashed_node_are_not_lost():
     run = parse_operations("add 1; final n1 []; final n2 -", events="@500 !n2 killed")
-    assert run.check("set-full").valid == "unknown"
+    assert run.check("set-full").result == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -123,14 +123,14 @@ def test_elements_on_a_crashed_node_are_not_lost():
     ],
 )
 def test_every_counter_read_is_checked(text, expected):
-    assert parse_operations(text).check("counter-sums").valid == expected
+    assert parse_operations(text).check("counter-sums").result == expected
 
 
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     unanswered = "; ".join(f"add {1 << number} info:net-timeout" for number in range(20))
     run = parse_operations(f"add 1; {unanswered}; final n1 7; final n2 7")
     result = run.check("counter-sums")
-    assert result.valid == "unknown"
+    assert result.result == "unknown"
     assert "too many to compare" in result.why
 
 
@@ -139,5 +139,5 @@ def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
 )
 def test_an_add_that_is_missing_at_the_end_is_overdue(check, reads):
     result = parse_operations(f"add 1; {reads}").check(check)
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert result.overdue is not None

@@ -61,9 +61,9 @@ WEAKER_LEVELS = {
 @pytest.mark.parametrize(("anomaly", "weakest", "text"), PLANTED_ANOMALIES)
 def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: str, text: str) -> None:
     result = check_level(text, weakest)
-    assert (result.valid, anomaly in result.counts) == ("fail", True), result
+    assert (result.result, anomaly in result.counts) == ("fail", True), result
     assert anomaly in result.why
-    assert check_level(text, "strict-serializable").valid == "fail"
+    assert check_level(text, "strict-serializable").result == "fail"
     allowing_level = {
         "read-committed": "read-uncommitted",
         "snapshot-isolation": "read-committed",
@@ -74,7 +74,7 @@ def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: s
         "strict-serializable": "strong-session-serializable",
     }
     if weakest in allowing_level:
-        assert check_level(text, allowing_level[weakest]).valid != "fail"
+        assert check_level(text, allowing_level[weakest]).result != "fail"
 
 
 def test_every_anomaly_has_a_planted_history() -> None:
@@ -91,7 +91,7 @@ def test_every_anomaly_has_a_planted_history() -> None:
 
 @pytest.mark.parametrize(("anomaly", "weakest", "text"), PLANTED_ANOMALIES)
 def test_stronger_levels_fail_too(anomaly: str, weakest: str, text: str) -> None:
-    failed = {level for level in LEVELS if check_level(text, level).valid == "fail"}
+    failed = {level for level in LEVELS if check_level(text, level).result == "fail"}
     assert weakest in failed, anomaly
     assert all(level in failed for level in LEVELS if failed.intersection(WEAKER_LEVELS.get(level, ())))
 
@@ -103,25 +103,25 @@ def test_repeatable_read_forbids_item_anomalies(anomaly: str) -> None:
         "G-single": "0: +x1 +y1 | 1: x[1] y[]; 2: x[1] y[1]",
         "lost-update": "0: x[] +x1 | 1: x[] +x2",
     }
-    assert check_level(texts[anomaly], "repeatable-read").valid == "fail"
+    assert check_level(texts[anomaly], "repeatable-read").result == "fail"
 
 
 @pytest.mark.parametrize("text", ["0 info: +x1; 1: x[1]", "0 info: +x1; 1: x[]", "0 info: x:=1; 1: x=1"])
 def test_a_transaction_without_an_answer_may_have_happened_or_not(text: str) -> None:
-    assert check_level(f"{text}; 2: +z1; 3: z[1]" if "[" in text else text, "strict-serializable").valid == "pass"
+    assert check_level(f"{text}; 2: +z1; 3: z[1]" if "[" in text else text, "strict-serializable").result == "pass"
 
 
 def test_saturation_finds_a_derived_cycle():
     text = "0: x:=1 y:=1 | 1: x:=2 y:=2 | 2: x=1 z:=1 | 3: z=1 y=2 | 4: x=2 w:=1 | 5: w=1 y=1"
     result = check_level(text, "serializable")
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert any("before operation" in item.text or "after that was written" in item.text for item in result.evidence)
 
 
 def test_a_long_fork_of_registers_is_no_snapshot_isolation() -> None:
     text = "0: x:=1 y:=1 | 1: x:=2 | 2: y:=2 | 3: x=2 y=1 | 4: x=1 y=2"
     assert check_level(text, "snapshot-isolation").counts == {"G-nonadjacent": 1}
-    assert check_level(text, "read-committed").valid == "pass"
+    assert check_level(text, "read-committed").result == "pass"
 
 
 def test_an_observed_indeterminate_transaction_is_committed() -> None:
@@ -132,12 +132,12 @@ def test_an_observed_indeterminate_transaction_is_committed() -> None:
     "text", ["0: +x1; 1: +y1", "0: x[]; 1: y[] +z1", "0: x:=1; 1: x:=2", "0: x:=1; 1: y=null y:=1", "0 fail: +x1"]
 )
 def test_independent_transactions_are_unknown(text: str) -> None:
-    assert check_level(text, "strict-serializable").valid == "unknown"
+    assert check_level(text, "strict-serializable").result == "unknown"
 
 
 @pytest.mark.parametrize("text", ["0: +x1; 1: +x1", "0: x:=1; 1: x:=1", "0: +x1 y:=1", "0: x=1; 1: +x2"])
 def test_an_invalid_history_is_unknown(text: str) -> None:
-    assert check_level(text, "serializable").valid == "unknown"
+    assert check_level(text, "serializable").result == "unknown"
 
 
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
@@ -145,7 +145,7 @@ def test_an_invalid_history_is_unknown(text: str) -> None:
 def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
     recording = random_history(SerialStore(), workload, Random(seed), count=300, unanswered=0.1)
     for level in LEVELS:
-        assert judge_check(level, recording).valid == "pass"
+        assert judge_check(level, recording).result == "pass"
 
 
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
@@ -157,9 +157,9 @@ def test_a_weak_store_passes_its_levels_and_fails_serializable(
     recording = random_history(store(), workload, Random(seed), count=400, unanswered=0.05, keys=3)
     for level in levels:
         result = judge_check(level, recording)
-        assert result.valid == "pass", result
+        assert result.result == "pass", result
     if workload == "list-append" or store is ReadCommittedStore:
-        assert judge_check("serializable", recording).valid == "fail"
+        assert judge_check("serializable", recording).result == "fail"
 
 
 def test_the_example_of_elles_paper_is_read_skew() -> None:
@@ -172,7 +172,7 @@ def test_the_example_of_elles_paper_is_read_skew() -> None:
 
 def test_snapshot_isolation_allows_adjacent_rw_edges() -> None:
     text = "0: +x2 | 1: +y1 x[] | 2: z[] y[] +x5 | 3: +z2 x[2]"
-    assert check_level(text, "snapshot-isolation").valid == "pass"
+    assert check_level(text, "snapshot-isolation").result == "pass"
     assert check_level(text, "serializable").counts == {"G2-item": 1}
 
 
@@ -194,7 +194,7 @@ def test_serializability_agrees_with_brute_force(workload: str, is_strict: bool)
         store = (SerialStore, SnapshotStore, ReadCommittedStore)[number % 3]()
         recording = random_history(store, workload, random, count=5, clients=3, unanswered=0.1, keys=2)
         _maybe_make_a_read_stale(recording, random)
-        verdict = judge_check(level, recording).valid
+        verdict = judge_check(level, recording).result
         is_serializable = _is_serializable(recording, is_strict=is_strict)
         if verdict == "fail":
             assert not is_serializable, recording.operations
@@ -214,7 +214,7 @@ def test_snapshot_isolation_agrees_with_brute_force(workload: str, level: str) -
         store = (SnapshotStore, ReadCommittedStore, SerialStore)[number % 3]()
         recording = random_history(store, workload, random, count=5, clients=3, unanswered=0.1, keys=2)
         _maybe_make_a_read_stale(recording, random)
-        verdict = judge_check(level, recording).valid
+        verdict = judge_check(level, recording).result
         has_snapshots = _has_snapshots(recording, level)
         if verdict == "fail":
             assert not has_snapshots, recording.operations

@@ -67,13 +67,13 @@ def add_final_reads(run: RecordingBuilder, node: str, log: list[list[int]], bug:
 )
 def test_each_planted_bug_is_named(bug, why):
     result = run_with_bug(bug).check("kafka")
-    assert (result.valid, result.why) == ("fail", why)
+    assert (result.result, result.why) == ("fail", why)
     assert result.evidence
 
 
 def test_a_complete_log_passes():
-    assert run_with_bug(None).check("kafka").valid == "pass"
+    assert run_with_bug(None).check("kafka").result == "pass"
 
 
 def test_a_log_that_was_not_read_to_its_end_is_unknown():
-    assert run_with_bug("not read to the end").check("kafka").valid == "unknown"
+    assert run_with_bug("not read to the end").check("kafka").result == "unknown"

@@ -32,13 +32,13 @@ def with_writes(*writes: tuple[int, int]) -> RecordingBuilder:
     ],
 )
 def test_writes_follow_token_order(writes, verdict):
-    assert with_writes(*writes).check("one-effective-leader").valid == verdict
+    assert with_writes(*writes).check("one-effective-leader").result == verdict
 
 
 def test_unanswered_writes_count():
     run = with_writes((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
     result = run.check("one-effective-leader")
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert [item.text.partition(",")[0] for item in result.evidence] == [
         "the resource accepted write 2 of n2 with token 12",
         "the resource accepted write 3 of n1 with token 9",
@@ -84,4 +84,4 @@ def test_unanswered_writes_count():
     ],
 )
 def test_leases_do_not_overlap(events, verdict):
-    assert RecordingBuilder(events).check("leases-disjoint").valid == verdict
+    assert RecordingBuilder(events).check("leases-disjoint").result == verdict

@@ -54,7 +54,7 @@ from tests.analysis.checks.recording_builder import RecordingBuilder
     ],
 )
 def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
-    assert _parse_history(history).check("linearizable").valid == verdict
+    assert _parse_history(history).check("linearizable").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -68,14 +68,14 @@ def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
     ],
 )
 def test_keys_are_checked_separately(history, verdict):
-    assert _parse_history(history).check("linearizable").valid == verdict
+    assert _parse_history(history).check("linearizable").result == verdict
 
 
 def test_values_may_name_their_register():
     assert (
-        _parse_history("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").check("linearizable").valid == "pass"
+        _parse_history("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").check("linearizable").result == "pass"
     )
-    assert _parse_history("0-10 write [1,7]; 20-30 read [1,null]").check("linearizable").valid == "fail"
+    assert _parse_history("0-10 write [1,7]; 20-30 read [1,null]").check("linearizable").result == "fail"
 
 
 @pytest.mark.parametrize("check", ["linearizable", "sequential"])
@@ -97,23 +97,23 @@ def test_values_may_name_their_register():
 )
 def test_a_history_that_needs_no_storage_is_unknown(history, check):
     result = _parse_history(history).check(check)
-    assert (result.valid, result.why.split(":")[0]) == ("unknown", "Nothing was compared")
+    assert (result.result, result.why.split(":")[0]) == ("unknown", "Nothing was compared")
 
 
 def test_a_refused_write_must_stay_invisible():
-    assert _parse_history("0-10 fail write 1; 20-30 read null").check("linearizable").valid == "pass"
-    assert _parse_history("0-10 fail write 1; 20-30 read 1").check("linearizable").valid == "fail"
+    assert _parse_history("0-10 fail write 1; 20-30 read null").check("linearizable").result == "pass"
+    assert _parse_history("0-10 fail write 1; 20-30 read 1").check("linearizable").result == "fail"
 
 
 def test_a_contended_mutex_has_one_holder():
     handed_over = "0-10 acquire null; 20-50 acquire null; 40-45 release null"
-    assert _parse_history(handed_over).check("linearizable").valid == "pass"
-    assert _parse_history("0-10 acquire null; 20-30 acquire null").check("linearizable").valid == "fail"
+    assert _parse_history(handed_over).check("linearizable").result == "pass"
+    assert _parse_history("0-10 acquire null; 20-30 acquire null").check("linearizable").result == "fail"
 
 
 def test_history_order_breaks_ties_in_time():
     run = RecordingBuilder().call("write", 0, 10, value=1).call("read", 10, 20, result=None)
-    assert run.check("linearizable").valid == "fail"
+    assert run.check("linearizable").result == "fail"
 
 
 def test_a_stale_read_is_explained():
@@ -181,31 +181,31 @@ def test_each_expected_value_has_its_write_as_evidence(history, why, instead, wr
     ],
 )
 def test_transactions_see_several_registers_at_one_instant(transactions, verdict):
-    assert _parse_history(transactions).check("linearizable").valid == verdict
+    assert _parse_history(transactions).check("linearizable").result == verdict
 
 
 def test_operations_without_a_model_are_unknown():
-    assert RecordingBuilder().call("transfer", 0, 1).check("linearizable").valid == "unknown"
+    assert RecordingBuilder().call("transfer", 0, 1).check("linearizable").result == "unknown"
 
 
 def test_an_exhausted_budget_is_unknown():
     run = _impossible_dequeue(concurrent_enqueues=8)
     calls = calls_of(run.recording())
-    assert judge_objects(run.recording(), {"q": calls}, Queue(), budgets=(10, 100)).valid == "unknown"
+    assert judge_objects(run.recording(), {"q": calls}, Queue(), budgets=(10, 100)).result == "unknown"
 
 
 def test_a_search_that_would_take_too_much_memory_is_unknown(monkeypatch):
     monkeypatch.setattr(linearizable_search, "MAX_MEMORY_BYTES", 100_000)
     run = _impossible_dequeue(concurrent_enqueues=8)
-    assert judge_objects(run.recording(), {"q": calls_of(run.recording())}, Queue()).valid == "unknown"
+    assert judge_objects(run.recording(), {"q": calls_of(run.recording())}, Queue()).result == "unknown"
 
 
 def test_all_objects_share_a_budget(monkeypatch):
     run = _impossible_dequeue(concurrent_enqueues=4)
     queues = {"q": calls_of(run.recording())}
-    assert judge_objects(run.recording(), queues, Queue()).valid == "fail"
+    assert judge_objects(run.recording(), queues, Queue()).result == "fail"
     monkeypatch.setattr(linearizable, "MAX_TOTAL_CONFIGURATIONS", 10)
-    assert judge_objects(run.recording(), queues, Queue()).valid == "unknown"
+    assert judge_objects(run.recording(), queues, Queue()).result == "unknown"
 
 
 def test_equal_writes_without_answers_do_not_multiply_the_search():
@@ -224,7 +224,7 @@ def test_a_long_jepsen_log_fails_only_with_a_planted_stale_read(tmp_path, seed, 
     rows += ["0 :invoke :write 2", "0 :ok :write 2", "1 :invoke :read nil", f"1 :ok :read {final_read}"]
     path = tmp_path / "jepsen.log"
     path.write_text("\n".join(rows))
-    assert judge_check("linearizable", import_history(path).recording, Register()).valid == verdict
+    assert judge_check("linearizable", import_history(path).recording, Register()).result == verdict
 
 
 def _impossible_dequeue(concurrent_enqueues: int) -> RecordingBuilder:

@@ -61,7 +61,7 @@ def add_release(run: RecordingBuilder, word: str) -> None:
     ],
 )
 def test_a_lock_has_one_owner_at_a_time(text, options, verdict):
-    assert parse_lock_history(text, **options).check("mutual-exclusion").valid == verdict
+    assert parse_lock_history(text, **options).check("mutual-exclusion").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_a_lock_has_one_owner_at_a_time(text, options, verdict):
     ],
 )
 def test_fencing_tokens_grow_with_each_owner(text, verdict):
-    assert parse_lock_history(text).check("fencing-tokens").valid == verdict
+    assert parse_lock_history(text).check("fencing-tokens").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -92,10 +92,10 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
 )
 def test_a_free_lock_must_be_granted(text, verdict):
     run = parse_lock_history(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"})
-    assert run.check("free-lock-granted").valid == verdict
+    assert run.check("free-lock-granted").result == verdict
 
 
 def test_a_request_without_an_answer_may_hold_the_lock_for_ever():
     run = parse_lock_history("a:0-5 a!20").call("acquire", 21, None, value={"owner": "b"})
     run.call("acquire", 30, 40, REFUSED, value={"owner": "z"})
-    assert run.check("free-lock-granted").valid == "pass"
+    assert run.check("free-lock-granted").result == "pass"

@@ -32,7 +32,7 @@ B = '{"client":"c2","number":1}'
     ],
 )
 def test_nodes_apply_the_same_commands(events, verdict):
-    assert RecordingBuilder(events).check("log-agreement").valid == verdict
+    assert RecordingBuilder(events).check("log-agreement").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_nodes_apply_the_same_commands(events, verdict):
     ],
 )
 def test_common_entry_implies_equal_prefix(events, verdict):
-    assert RecordingBuilder(events).check("log-matching").valid == verdict
+    assert RecordingBuilder(events).check("log-matching").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def test_common_entry_implies_equal_prefix(events, verdict):
 )
 def test_leader_has_committed_entries(committed, log, verdict):
     run = RecordingBuilder(f"n1 committed {committed}; n2 became_leader term=3; n2 leads_with term=3 {log}")
-    assert run.check("leader-completeness").valid == verdict
+    assert run.check("leader-completeness").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_leader_has_each_entry_of_a_term(log, missing_index):
     commits = "; ".join(f"n1 committed index={index} term=1 by=1" for index in (1, 2, 3))
     run = RecordingBuilder(f"{commits}; n2 became_leader term=3; n2 leads_with term=3 {log}")
     result = run.check("leader-completeness")
-    assert result.valid == ("fail" if missing_index else "pass")
+    assert result.result == ("fail" if missing_index else "pass")
     assert not missing_index or f"without entry {missing_index} " in result.why
 
 
@@ -99,4 +99,4 @@ def test_premature_commit_fails(copies, verdict):
     )
     run.events(f"{copies}; n1 committed index=1 term=1 by=3")
     run.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
-    assert run.check("leader-completeness").valid == verdict
+    assert run.check("leader-completeness").result == verdict

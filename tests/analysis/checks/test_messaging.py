@@ -53,7 +53,7 @@ G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
     ],
 )
 def test_acknowledged_messages_are_delivered(events, verdict):
-    assert RecordingBuilder(events).check("acknowledged-messages").valid == verdict
+    assert RecordingBuilder(events).check("acknowledged-messages").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_a_broker_is_known_to_hold_only_messages_since_its_last_crash(events, ve
         if event.event == "message_acknowledged":
             event.role = "broker"  # The pattern's own broker, which keeps its messages in the server.
 
-    assert judge_check("acknowledged-messages", recording).valid == verdict
+    assert judge_check("acknowledged-messages", recording).result == verdict
 
 
 def test_a_withdrawn_message_does_not_show_that_an_earlier_one_was_lost():

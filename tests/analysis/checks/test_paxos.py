@@ -36,7 +36,7 @@ CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
     ],
 )
 def test_one_value_is_chosen(events, verdict):
-    assert RecordingBuilder(events).check("agreement").valid == verdict
+    assert RecordingBuilder(events).check("agreement").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_clients_receive_one_value(answers, verdict):
     run = RecordingBuilder(workload="consensus")
     for f, value, result in answers:
         run.then(f, value=value, result=result)
-    assert run.check("agreement").valid == verdict
+    assert run.check("agreement").result == verdict
 
 
 def test_evidence_shows_both_learners():
@@ -79,11 +79,11 @@ def test_evidence_shows_both_learners():
 )
 def test_only_proposed_values_are_chosen(events, verdict):
     run = RecordingBuilder(events).call("propose", 0, 1, value=1, result=1).call("propose", 0, None, value=2)
-    assert run.check("validity").valid == verdict
+    assert run.check("validity").result == verdict
 
 
 def test_unknown_without_proposals():
-    assert RecordingBuilder("n1 learned value=1").check("validity").valid == "unknown"
+    assert RecordingBuilder("n1 learned value=1").check("validity").result == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -105,12 +105,12 @@ def test_unknown_without_proposals():
     ],
 )
 def test_promises_are_kept(events, verdict):
-    assert RecordingBuilder(events).check("promise-kept").valid == verdict
+    assert RecordingBuilder(events).check("promise-kept").result == verdict
 
 
 def test_resent_promise_keeps_its_position():
     late = RecordingBuilder("n1/1 accepted ballot=3n1 value=1; n1 promised ballot=1n1; n1 accepted ballot=1n1 value=2")
-    assert late.check("promise-kept").valid == "pass"
+    assert late.check("promise-kept").result == "pass"
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_resent_promise_keeps_its_position():
     ],
 )
 def test_ballots_are_unique(events, verdict):
-    assert RecordingBuilder(events).check("one-value-a-ballot").valid == verdict
+    assert RecordingBuilder(events).check("one-value-a-ballot").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -143,12 +143,12 @@ def test_ballots_are_unique(events, verdict):
     ],
 )
 def test_learned_value_needs_a_quorum(events, verdict):
-    assert RecordingBuilder(events).check("learned-is-chosen").valid == verdict
+    assert RecordingBuilder(events).check("learned-is-chosen").result == verdict
 
 
 def test_only_acceptors_count():
     run = RecordingBuilder(f"{CHOSEN_1}; n3 learned value=1", placement={"acceptor": ("n1", "n3")})
-    assert run.check("learned-is-chosen").valid == "fail"
+    assert run.check("learned-is-chosen").result == "fail"
 
 
 @pytest.mark.parametrize(
@@ -180,7 +180,7 @@ def test_proposal_adopts_the_highest_value(promises, value, verdict):
         promised_ballot = ballot("4n3" if "old" in rest else "5n3")
         run.message(node, "n3", "promise", deliveries, ballot=promised_ballot, accepted=accepted)
     run.message("n3", "n1", "accept", ballot=ballot("5n3"), value=value)
-    assert run.check("adoption").valid == verdict
+    assert run.check("adoption").result == verdict
 
 
 def test_late_promise_does_not_count():
@@ -188,16 +188,16 @@ def test_late_promise_does_not_count():
     run.message("n3", "n1", "accept", ballot=ballot("5n3"), value=7)
     run.message("n2", "n3", "promise", ballot=ballot("5n3"))
     result = run.check("adoption")
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert result.why == "n3 proposed 7 under (5, n3) with 1 of 2 required promises."
 
 
 def test_adoption_is_unknown_without_messages():
-    assert RecordingBuilder("n1 proposed ballot=1n1 value=1").check("adoption").valid == "unknown"
-    assert RecordingBuilder().message("n1", "n2", "prepare").check("adoption").valid == "unknown"
+    assert RecordingBuilder("n1 proposed ballot=1n1 value=1").check("adoption").result == "unknown"
+    assert RecordingBuilder().message("n1", "n2", "prepare").check("adoption").result == "unknown"
 
 
 def test_malformed_event_gives_unknown():
     result = RecordingBuilder("n1 promised ballot=1n1; n1 accepted value=1").check("promise-kept")
-    assert result.valid == "unknown"
+    assert result.result == "unknown"
     assert "missing required field `ballot`" in result.why

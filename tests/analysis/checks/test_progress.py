@@ -28,11 +28,11 @@ RESTART_FAILED = "@800 !n2 exited incarnation=1 expected=false was_starting=true
 )
 def test_an_exit_fails_unless_a_fault_caused_it_or_the_file_allows_it(events, may_exit, why):
     result = RecordingBuilder(events, tolerates_exits=may_exit).call("read", 0, 5).check("progress")
-    assert result.valid == ("fail" if why else "pass")
+    assert result.result == ("fail" if why else "pass")
     assert result.why.startswith(why)
 
 
 @pytest.mark.parametrize(("server", "valid"), [("n2", "unknown"), ("n1", "fail")])
 def test_an_application_is_not_blamed_for_a_server_that_cannot_start_again(server, valid):
     run = RecordingBuilder(f"{EXITED} expected=true; {RESTART_FAILED}", tolerates_exits=True, server_nodes=(server,))
-    assert run.call("read", 0, 5).check("progress").valid == valid
+    assert run.call("read", 0, 5).check("progress").result == valid

@@ -44,8 +44,8 @@ def parse_store_history(text):
     ],
 )
 def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, as_cache, as_eventual_store):
-    assert judge_check("cache-reads", parse_store_history(text)).valid == as_cache
-    assert judge_check("eventual-reads", parse_store_history(text)).valid == as_eventual_store
+    assert judge_check("cache-reads", parse_store_history(text)).result == as_cache
+    assert judge_check("eventual-reads", parse_store_history(text)).result == as_eventual_store
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
             run.then("add", is_answered="?" not in word, value=number, result=number)
         else:
             run.then("read", result=number)
-    assert run.check("counter-current").valid == valid
+    assert run.check("counter-current").result == valid
 
 
 @pytest.mark.parametrize(
@@ -76,4 +76,4 @@ def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
 )
 def test_a_current_counter_counts_from_its_initial_value(initial, read, valid):
     run = RecordingBuilder(initial=initial).then("add", value=5, result=5).then("read", result=read)
-    assert run.check("counter-current").valid == valid
+    assert run.check("counter-current").result == valid

@@ -45,14 +45,14 @@ def parse_queue_history(text: str) -> RecordingBuilder:
 )
 def test_exactly_the_acknowledged_messages_must_arrive(text, total, fifo):
     recording = parse_queue_history(text).recording()
-    assert (judge_check("total-queue", recording).valid, judge_check("fifo-queue", recording).valid) == (total, fifo)
+    assert (judge_check("total-queue", recording).result, judge_check("fifo-queue", recording).result) == (total, fifo)
 
 
 def test_a_drain_receives_all_that_is_left():
     run = parse_queue_history("+1 +2 +3 -1")
-    assert run.then("drain", result=[2, 3]).check("total-queue").valid == "pass"
-    assert run.then("drain", result=[]).check("total-queue").valid == "pass"
-    assert parse_queue_history("+1 +2").then("drain", result=[2]).check("total-queue").valid == "fail"
+    assert run.then("drain", result=[2, 3]).check("total-queue").result == "pass"
+    assert run.then("drain", result=[]).check("total-queue").result == "pass"
+    assert parse_queue_history("+1 +2").then("drain", result=[2]).check("total-queue").result == "fail"
 
 
 def test_a_queue_that_fails_says_how_many_messages_it_lost():

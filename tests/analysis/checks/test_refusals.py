@@ -31,7 +31,7 @@ def refused_transfer(events: str, amount: int, extra_fields: dict | None = None,
 
 
 def judge_refusal(events: str, amount: int, extra_fields: dict | None = None, **options) -> str:
-    return refused_transfer(events, amount, extra_fields, **options).check("refusals-justified").valid
+    return refused_transfer(events, amount, extra_fields, **options).check("refusals-justified").result
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_delayed_commit_may_justify_a_refusal():
     recording = refused_transfer(f"{REFUSED}; @900 {DEBITED}", amount=41).recording()
     for event in recording.events[1:]:
         event.incarnation = 1  # Emitted before the restart, and sent after it.
-    assert judge_check("refusals-justified", recording).valid == "pass"
+    assert judge_check("refusals-justified", recording).result == "pass"
 
 
 @pytest.mark.parametrize(("limit", "expected"), [(0, "fail"), (110, "fail"), (109, "pass")])
@@ -75,12 +75,12 @@ def test_refusal_without_a_request_is_ignored():
     run = RecordingBuilder(REFUSED, options=OPTIONS)
     transfer = {"from": "a0", "to": "a1", "amount": 1}
     run.call("transfer", REFUSED_MS + 100, REFUSED_MS + 200, "fail:abort", value=transfer)  # Sent after the refusal.
-    assert run.check("refusals-justified").valid == "pass"
+    assert run.check("refusals-justified").result == "pass"
 
 
 def test_lost_data_justifies_any_refusal():
     recording = refused_transfer(REFUSED, amount=1).recording()
     recording.events.insert(0, EventRow(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
     result = judge_check("refusals-justified", recording)
-    assert result.valid == "pass"
+    assert result.result == "pass"
     assert "None was compared" in result.why

@@ -67,7 +67,7 @@ def parse_sessions(text: str) -> RecordingBuilder:
 )
 def test_a_guarantee_fails_only_if_no_version_order_fits(text, verdicts):
     recording = parse_sessions(text).recording()
-    assert {name: judge_check(name, recording).valid for name in verdicts} == verdicts
+    assert {name: judge_check(name, recording).result for name in verdicts} == verdicts
 
 
 def test_a_violation_shows_its_reads_and_writes():
@@ -99,7 +99,7 @@ def test_a_violation_shows_its_reads_and_writes():
     ],
 )
 def test_sequential_consistency_keeps_process_order(text, verdict):
-    assert parse_sessions(text).check("sequential").valid == verdict
+    assert parse_sessions(text).check("sequential").result == verdict
 
 
 def test_evidence_shows_the_stuck_operations():
@@ -111,7 +111,7 @@ def test_evidence_shows_the_stuck_operations():
 def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
     monkeypatch.setattr("chaosctl.analysis.checks.consistency.sequential.MAX_CONFIGURATIONS", 5)
     six_writes = "; ".join(f"{name} x={number}" for number, name in enumerate("ABCDEF"))
-    assert parse_sessions(f"{six_writes}; G x? 1; G x? 2; G x? 1").check("sequential").valid == "unknown"
+    assert parse_sessions(f"{six_writes}; G x? 1; G x? 2; G x? 1").check("sequential").result == "unknown"
 
 
 @pytest.mark.thorough
@@ -133,8 +133,8 @@ def test_the_search_agrees_with_brute_force(name):
             continue
         expected = "pass" if _has_valid_interleaving(list(by_process.values()), model, model.initial) else "fail"
         result = judge_check("sequential", run.recording(), model)
-        is_trivial = result.valid == "unknown" and result.why.startswith("Nothing was compared")
-        assert ("pass" if is_trivial else result.valid) == expected, by_process
+        is_trivial = result.result == "unknown" and result.why.startswith("Nothing was compared")
+        assert ("pass" if is_trivial else result.result) == expected, by_process
 
 
 def _as_json(value):

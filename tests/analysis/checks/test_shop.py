@@ -47,7 +47,7 @@ CONSISTENT = {
 
 def judge_shop(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
     """Return the verdict for a consistent shop in which `final_reads` replace the correct ones."""
-    return str(shop_run(orders, **(CONSISTENT | final_reads)).check(check).valid)
+    return str(shop_run(orders, **(CONSISTENT | final_reads)).check(check).result)
 
 
 @pytest.mark.parametrize("check", ["orders-kept", "orders-settled", "sold-once", "never-oversold"])
@@ -127,7 +127,7 @@ STOCK_LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2
 def test_cached_levels_expire(at_ms, left, expected):
     run = RecordingBuilder(STOCK_LEVELS, placement=PLACEMENT, options={"expiry": 0.3})
     run.call("browse", at_ms, at_ms + 10, value=0, result={"item": 0, "left": {"n3": left}})
-    assert run.check("soft-state-bounded").valid == expected
+    assert run.check("soft-state-bounded").result == expected
 
 
 @pytest.mark.parametrize(
@@ -141,4 +141,4 @@ def test_refusal_needs_empty_stocks(n3_events, expected):
     run = shop_run("1:0 2:0", **CONSISTENT).events(
         f"@1 n2 stocked item=0 left=0; {n3_events}; @200 n1 settled order=2 status=refused"
     )
-    assert run.check("orders-settled").valid == expected
+    assert run.check("orders-settled").result == expected

@@ -21,7 +21,7 @@ ABORT_DECIDED = "n1 decided gid=g decision=abort"
 def judge_states(pattern, events):
     """Check events against the state table of a built-in pattern."""
     run = RecordingBuilder(events, states=dict(load_pattern(pattern).states))
-    return str(run.check("monotone-states").valid)
+    return str(run.check("monotone-states").result)
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_states_follow_the_table(pattern, events, verdict):
 
 def test_emission_order_counts():
     run = RecordingBuilder("n2 prepared gid=g; n2 committed gid=g", states=dict(load_pattern("tcc").states))
-    assert run.resend_event(-2).check("monotone-states").valid == "pass"  # Resent after a restart.
+    assert run.resend_event(-2).check("monotone-states").result == "pass"  # Resent after a restart.
 
 
 def test_disk_loss_affects_only_its_node():

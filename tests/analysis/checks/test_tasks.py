@@ -45,7 +45,7 @@ def task_run(events: str = "", answers: str = "", audits: str = "", **info_field
     ],
 )
 def test_accepted_tasks_are_done(events, answers, audits, verdict):
-    assert task_run(events, answers, audits).check("no-task-lost").valid == verdict
+    assert task_run(events, answers, audits).check("no-task-lost").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def test_accepted_tasks_are_done(events, answers, audits, verdict):
     ],
 )
 def test_one_run_counts_per_task(events, answers, audits, verdict):
-    assert task_run(events, answers, audits).check("one-effect-a-task").valid == verdict
+    assert task_run(events, answers, audits).check("one-effect-a-task").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_one_run_counts_per_task(events, answers, audits, verdict):
     ],
 )
 def test_workers_reject_old_epochs(events, verdict):
-    assert task_run(events, "1").check("obedience").valid == verdict
+    assert task_run(events, "1").check("obedience").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
     run = task_run(events, "1", options={"switch": switch})
     for node, at_ms in commands:
         run.fault(at_ms, at_ms, name="person", kind="operator", targets=[node])
-    assert run.check("manual-means-manual").valid == verdict
+    assert run.check("manual-means-manual").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
     ],
 )
 def test_new_leader_knows_answered_tasks(events, answers, verdict):
-    assert task_run(events, answers).check("recovery-point").valid == verdict
+    assert task_run(events, answers).check("recovery-point").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -137,10 +137,10 @@ def test_new_leader_knows_answered_tasks(events, answers, verdict):
     ],
 )
 def test_old_leader_completes_no_later_task(events, answers, verdict):
-    assert task_run(events, answers).check("one-leader-serves").valid == verdict
+    assert task_run(events, answers).check("one-leader-serves").result == verdict
 
 
 def test_old_leader_may_finish_an_earlier_task():
     run = task_run("@140 n2 finished epoch=2 task=1 run=a; @145 n1 finished epoch=1 task=2 run=b", "1:a")
     run.call("task", 120, 155, value=2, result={"task": 2, "run": "b"})
-    assert run.check("one-leader-serves").valid == "pass"
+    assert run.check("one-leader-serves").result == "pass"

@@ -65,7 +65,7 @@ def with_final_audits(run: RecordingBuilder, balances_by_node: dict[str, dict[st
     ],
 )
 def test_all_participants_commit_or_none(events, verdict):
-    assert RecordingBuilder(events).check("atomic-commit").valid == verdict
+    assert RecordingBuilder(events).check("atomic-commit").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_all_participants_commit_or_none(events, verdict):
     ],
 )
 def test_no_commit_against_a_vote(events, verdict):
-    assert RecordingBuilder(events).check("atomic-commit").valid == verdict
+    assert RecordingBuilder(events).check("atomic-commit").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_no_commit_against_a_vote(events, verdict):
     ],
 )
 def test_a_missing_commit_fails_unless_it_may_still_happen(events, verdict):
-    assert RecordingBuilder(events).check("atomic-commit").valid == verdict
+    assert RecordingBuilder(events).check("atomic-commit").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_a_missing_commit_fails_unless_it_may_still_happen(events, verdict):
     ],
 )
 def test_the_coordinator_never_reverses_its_decision(events, verdict):
-    assert RecordingBuilder(events).check("atomic-commit").valid == verdict
+    assert RecordingBuilder(events).check("atomic-commit").result == verdict
 
 
 def test_crashed_node_hides_no_violation():
@@ -147,12 +147,12 @@ def test_evidence_of_a_partial_commit():
     ],
 )
 def test_one_effect_per_participant(events, verdict):
-    assert RecordingBuilder(events).check("single-effect").valid == verdict
+    assert RecordingBuilder(events).check("single-effect").result == verdict
 
 
 def test_resent_commit_counts_once():
     run = RecordingBuilder(COMMITTED)
-    assert run.resend_event(-1).check("single-effect").valid == "pass"
+    assert run.resend_event(-1).check("single-effect").result == "pass"
 
 
 @pytest.mark.parametrize(
@@ -165,7 +165,7 @@ def test_resent_commit_counts_once():
 )
 def test_balances_follow_from_commits(balances, verdict):
     assert (
-        with_final_audits(RecordingBuilder(COMMITTED, options=OPTIONS), balances).check("single-effect").valid
+        with_final_audits(RecordingBuilder(COMMITTED, options=OPTIONS), balances).check("single-effect").result
         == verdict
     )
 
@@ -184,13 +184,13 @@ def test_unreported_commit_is_no_violation(name, backend, verdict):
         f'{COMMITTED}; n2 prepared gid=h effects={{"a0":-7}}', options=OPTIONS | {"backend": backend}
     )
     result = with_final_audits(run, {"n2": {"a0": 88}, "n3": {"a1": 105}}).check(name)
-    assert result.valid == verdict
+    assert result.result == verdict
 
 
 @pytest.mark.parametrize("balance", [100, 95], ids=["without it", "with it"])
 def test_audit_may_include_a_concurrent_commit(balance):
     run = RecordingBuilder(f"{BEGAN}; {PREPARED}; @end n2 committed gid=g", options=OPTIONS)
-    assert with_final_audits(run, {"n2": {"a0": balance}}).check("single-effect").valid == "pass"
+    assert with_final_audits(run, {"n2": {"a0": balance}}).check("single-effect").result == "pass"
 
 
 @pytest.mark.parametrize(
@@ -208,7 +208,7 @@ def test_audit_may_include_a_concurrent_commit(balance):
     ],
 )
 def test_nothing_stays_in_doubt(events, verdict):
-    assert RecordingBuilder(events).check("nothing-in-doubt").valid == verdict
+    assert RecordingBuilder(events).check("nothing-in-doubt").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -230,12 +230,12 @@ def test_nothing_stays_in_doubt(events, verdict):
 )
 def test_money_is_conserved(events, balances, verdict):
     run = with_final_audits(RecordingBuilder(events, options=OPTIONS), balances)
-    assert run.check("conservation").valid == verdict
+    assert run.check("conservation").result == verdict
 
 
 def test_unknown_without_opening_balances():
     run = with_final_audits(RecordingBuilder(COMMITTED), BOTH_APPLIED)
-    assert run.check("conservation").valid == "unknown"
+    assert run.check("conservation").result == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -255,7 +255,7 @@ def test_no_account_is_overdrawn(balance, events, verdict):
     run = RecordingBuilder(events, options=OPTIONS)
     if balance is not None:
         run.call("audit", 50, 60, result={"a0": balance, "a1": 7})
-    assert run.check("no-overdraft").valid == verdict
+    assert run.check("no-overdraft").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -283,7 +283,7 @@ def test_answers_match_commits(outcomes, events, verdict):
     run = RecordingBuilder(events)
     for outcome in outcomes:
         run.call("transfer", 0, 20, outcome, value=TRANSFER, result=TRANSFER)
-    assert run.check("ack-truth").valid == verdict
+    assert run.check("ack-truth").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -301,20 +301,20 @@ def test_answers_match_final_balances(outcomes, final_balances, verdict):
     run = RecordingBuilder(nodes=1).call("audit", 0, 5, node="n1", result={"a0": 100, "a1": 100})
     for outcome in outcomes:
         run.call("transfer", 10, 20, outcome, value=TRANSFER)
-    assert with_final_audits(run, {"n1": final_balances}).check("ack-truth").valid == verdict
+    assert with_final_audits(run, {"n1": final_balances}).check("ack-truth").result == verdict
 
 
 @pytest.mark.parametrize("events", [COMMITTED, ABORTED], ids=["committed", "aborted"])
 def test_indeterminate_transfer_may_take_effect_or_not(events):
     run = RecordingBuilder(f"{events}; {H_WITH_OTHER_AMOUNT}").call("transfer", 0, None, value=TRANSFER)
     run.call("transfer", 0, 20, value=TRANSFER | {"amount": 6})
-    assert run.check("ack-truth").valid == "pass"
+    assert run.check("ack-truth").result == "pass"
 
 
 def test_transfers_are_matched_by_legs():
     run = RecordingBuilder(COMMITTED).call("transfer", 0, 20, value={"from": "a1", "to": "a0", "amount": 5})
     result = run.check("ack-truth")
-    assert result.valid == "fail"
+    assert result.result == "fail"
     assert result.why == "1 transfers of 5 from a1 to a0 were acknowledged, but only 0 took effect."
 
 
@@ -330,7 +330,7 @@ def test_transfers_are_matched_by_legs():
 def test_early_audits_give_the_opening_balances(final_balances, verdict):
     run = RecordingBuilder(nodes=2).call("audit", 0, 5, node="n1", result={"a0": 100})
     run.call("audit", 0, 5, node="n2", result={"a1": 100}).call("transfer", 10, 20, value=TRANSFER)
-    assert with_final_audits(run, final_balances).check("conservation").valid == verdict
+    assert with_final_audits(run, final_balances).check("conservation").result == verdict
 
 
 @pytest.mark.parametrize("name", ["atomic-commit", "nothing-in-doubt", "ack-truth", "conservation"])
@@ -338,7 +338,7 @@ def test_incomplete_recording_does_not_fail(name):
     run = RecordingBuilder(ONLY_N2_COMMITTED, options=OPTIONS)
     run.call("transfer", 0, 20, value=TRANSFER)
     run.complete = False
-    assert with_final_audits(run, ONLY_DEBITED).check(name).valid == "unknown"
+    assert with_final_audits(run, ONLY_DEBITED).check(name).result == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -354,7 +354,7 @@ def test_incomplete_recording_does_not_fail(name):
     ],
 )
 def test_no_reservation_leaks(events, verdict):
-    assert RecordingBuilder(events).check("nothing-reserved").valid == verdict
+    assert RecordingBuilder(events).check("nothing-reserved").result == verdict
 
 
 # In a heuristic decision, a participant stops waiting and guesses the coordinator's decision.
@@ -379,4 +379,4 @@ REPORTED = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
     ],
 )
 def test_wrong_heuristic_decision_is_reported(events, verdict):
-    assert RecordingBuilder(events).check("heuristics-told").valid == verdict
+    assert RecordingBuilder(events).check("heuristics-told").result == verdict

@@ -49,7 +49,7 @@ ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
     ],
 )
 def test_transfer_is_complete_or_undone(events, verdict):
-    assert RecordingBuilder(events).check("eventual-atomicity").valid == verdict
+    assert RecordingBuilder(events).check("eventual-atomicity").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     run = RecordingBuilder(events)
     for outcome in outcomes:
         run.then("transfer", outcome, value={"from": "a0", "to": "a1", "amount": 5})
-    assert run.check("acks-settled").valid == verdict
+    assert run.check("acks-settled").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     ],
 )
 def test_no_message_is_left(events, verdict):
-    assert RecordingBuilder(events).check("nothing-left").valid == verdict
+    assert RecordingBuilder(events).check("nothing-left").result == verdict
 
 
 THREE_DELIVERIES = "n1 message_stored message=g; n1 redelivered message=g nth=1; n1 redelivered message=g nth=2"
@@ -108,7 +108,7 @@ DEAD_LETTER = f"{THREE_DELIVERIES}; n1 dead_lettered message=g gid=g tries=3"
 )
 def test_deliveries_are_limited(events, verdict):
     run = RecordingBuilder(events, options={"max_deliveries": 3})
-    assert run.check("nothing-left").valid == verdict
+    assert run.check("nothing-left").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -125,13 +125,13 @@ def test_deliveries_are_limited(events, verdict):
 def test_operator_revives_dead_letters(later_events, verdict):
     run = RecordingBuilder(f"{DEAD_LETTER}; {later_events}")
     run.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
-    assert run.check("nothing-left").valid == verdict
+    assert run.check("nothing-left").result == verdict
 
 
 def test_later_dead_letter_may_stay():
     run = RecordingBuilder(f"@5000 {DEAD_LETTER}")
     run.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
-    assert run.check("nothing-left").valid == "pass"
+    assert run.check("nothing-left").result == "pass"
 
 
 @pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, "fail"), (1500, "fail"), (2000, "unknown")])
@@ -140,4 +140,4 @@ def test_delayed_task_may_still_finish_a_transfer(stalled_ms, verdict):
     run.fault_row("armed", name="stall", kind="stall", targets=["n3"], details={"stall_ns": stalled_ms * MS})
     run.fault_row("applied", GRACE_START_MS - 1000, name="stall", kind="stall", targets=["n3"], occurrence=0)
     run.fault_row("healed", GRACE_START_MS, name="stall", kind="stall", targets=["n3"], occurrence=0)
-    assert run.check("eventual-atomicity").valid == verdict
+    assert run.check("eventual-atomicity").result == verdict

@@ -20,7 +20,7 @@ def run_with_updates(*operations, final=None, **builder_options):
 
 
 def judge_updates(check, *operations, **builder_options):
-    return run_with_updates(*operations, **builder_options).check(check).valid
+    return run_with_updates(*operations, **builder_options).check(check).result
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_write_stays_unless_replaced(events, final, expected):
 
 def test_update_on_a_crashed_node_is_not_lost():
     run = run_with_updates(("add", 1, "ok"), final={"n1": []}, events="@500 !n2 killed")
-    assert run.check("no-lost-update").valid == "unknown"
+    assert run.check("no-lost-update").result == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_removed_element_stays_away(operations, final, expected):
     ],
 )
 def test_old_version_stays_away(versions, expected):
-    assert RecordingBuilder(versions).call("read", 1, 2).check("discarded-for-good").valid == expected
+    assert RecordingBuilder(versions).call("read", 1, 2).check("discarded-for-good").result == expected
 
 
 @pytest.mark.parametrize(
@@ -117,7 +117,7 @@ def test_discarded_write_stays_away(read_ms, value, other_receivers, expected):
     run.call("read", read_ms, read_ms + 1, value=[1, None], result=[1, value], node="n2")
     for node in ["n1", *other_receivers]:
         run.message("c1", node, "write", key=1, value=5)
-    assert run.check("discarded-for-good").valid == expected
+    assert run.check("discarded-for-good").result == expected
 
 
 @pytest.mark.parametrize(
@@ -134,9 +134,9 @@ def test_hints_are_delivered(is_confirmed, events, expected):
     run = RecordingBuilder(events).message("n1", "n1", "hint", home="n3", key="key/0")
     if is_confirmed:
         run.message("n1", "n1", "hint_ok")
-    assert run.check("hints-delivered").valid == expected
+    assert run.check("hints-delivered").result == expected
 
 
 def test_hint_due_after_the_run_is_not_lost():
     run = RecordingBuilder(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
-    assert run.message("n1", "n1", "hint_ok").check("hints-delivered").valid == "unknown"
+    assert run.message("n1", "n1", "hint_ok").check("hints-delivered").result == "unknown"

@@ -143,7 +143,7 @@ METRIC_WITH_TYPES = MeasuredMetric(unit="", values=[MeasuredValue(value=0.5, sam
 def test_a_threshold_applies_to_the_selected_value(bounds, measured, valid):
     expect = ExpectTable(thresholds=[Threshold(metric="availability", **bounds)])
     result = _judge(_served_run(ONE_LEADER), expect, metrics={"availability": measured})
-    assert result.thresholds[0].valid == valid
+    assert result.thresholds[0].result == valid
     assert (result.verdict, result.exit_code) == (valid, EXIT_CODES[valid])
 
 
@@ -160,7 +160,7 @@ def test_unfinished_interval_is_a_lower_bound(bounds, valid):
     metric = MeasuredMetric(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
     expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", **bounds)])
     result = _judge(_served_run(ONE_LEADER), expect, metrics={"takeover-time": metric})
-    assert result.thresholds[0].valid == valid
+    assert result.thresholds[0].result == valid
 
 
 @pytest.mark.parametrize(("value", "exit_code"), [(1.0, 0), (0.1, 1), (None, 4)])
@@ -173,7 +173,7 @@ def test_an_expected_failure_must_meet_its_thresholds(value, exit_code):
 def test_the_json_verdict_includes_evidence():
     result = _judge(_served_run(TWO_LEADERS))
     document = msgspec.json.decode(msgspec.json.encode(result))
-    assert document["checks"][SAFETY]["valid"] == "fail"
+    assert document["checks"][SAFETY]["result"] == "fail"
     assert document["checks"][SAFETY]["evidence"][0]["events"] == ["n1/0/1"]
     assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
@@ -181,7 +181,7 @@ def test_the_json_verdict_includes_evidence():
 @pytest.mark.parametrize("name", list(checks.CHECKS))
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
     result = _judge(RecordingBuilder(), checks=[name])
-    assert result.checks[name].valid == Verdict.UNKNOWN
+    assert result.checks[name].result == Verdict.UNKNOWN
     assert "does not fit" not in result.checks[name].why
     assert type(checks.load_check(name)).__doc__
 
@@ -307,7 +307,7 @@ def test_a_timeout_that_is_only_assumed_tolerates_a_few_brief_stalls(count, leng
     ],
 )
 def test_a_check_of_another_protocol_proves_nothing(check, events):
-    assert RecordingBuilder(events).check(check).valid == "unknown"
+    assert RecordingBuilder(events).check(check).result == "unknown"
 
 
 def test_cause_ignores_the_details_of_a_run():

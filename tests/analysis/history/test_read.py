@@ -61,7 +61,7 @@ def test_a_run_is_read_as_it_was_recorded(run):
 
 
 def test_verdict_and_metrics_are_read_if_present(run):
-    check = {"valid": "fail", "why": "two values", "evidence": [{"text": "n1 and n2 differ", "operations": [1]}]}
+    check = {"result": "fail", "why": "two values", "evidence": [{"text": "n1 and n2 differ", "operations": [1]}]}
     folder.write_json(run / "verdict.json", {"verdict": "fail", "checks": {"agreement": check}, "new-key": 1})
     values = [{"value": None, "samples": 0}, {"value": 1, "samples": 2, "phase": "faults"}]
     folder.write_json(run / "metrics.json", {"availability": {"unit": "share", "better": "higher", "values": values}})

@@ -79,7 +79,7 @@ def with_machine_delay(recording, start_ns, length_ns):
 
 def failed_checks(verdict):
     """Return the reason of each failed check, by name."""
-    return {name: check.why for name, check in verdict.checks.items() if check.valid == "fail"}
+    return {name: check.why for name, check in verdict.checks.items() if check.result == "fail"}
 
 
 # A planted bug is found, whatever the timing.
@@ -98,7 +98,7 @@ def test_timing_never_turns_a_failure_into_a_pass(name):
     for variant in variants:
         checks = judge_again(plan, variant).checks
         for check in failed_checks(verdict):
-            if checks[check].valid != "fail":
+            if checks[check].result != "fail":
                 assert verdict.checks[check].overdue
                 assert checks[check].is_suspected
 

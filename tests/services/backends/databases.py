@@ -148,7 +148,7 @@ def run_case(case: Case) -> Outcome:
         return Outcome("run error", process.stderr.strip()[-300:] or f"exit code {process.returncode}")
 
     verdict_json = json.loads(process.stdout)["verdict"]
-    violated = [name for name, check in verdict_json["checks"].items() if check["valid"] == "fail"]
+    violated = [name for name, check in verdict_json["checks"].items() if check["result"] == "fail"]
     verdict = _verdict_text(verdict_json["verdict"], violated)
     if verdict_json["as_expected"]:
         return Outcome(verdict)

@@ -70,7 +70,7 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
 
     assert run.as_expected, run.why
     assert run.events("dead_lettered")
-    assert run.finished.verdict.checks["acknowledged-messages"].valid == "unknown"
+    assert run.finished.verdict.checks["acknowledged-messages"].result == "unknown"
 
 
 @pytest.mark.usefixtures("nothing_installed")

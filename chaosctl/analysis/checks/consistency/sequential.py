@@ -76,7 +76,7 @@ class Sequential:
             result = passed(why, answers=answer_count, operations=len(calls))
         else:
             result = _search_all_objects(objects, models, answer_count)
-        if result.valid is Verdict.PASS and not answer_count:
+        if result.result is Verdict.PASS and not answer_count:
             return too_few_operations(recording, why_nothing_compared(model), operations=len(calls))
         return result
 

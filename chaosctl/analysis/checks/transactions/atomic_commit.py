@@ -84,7 +84,7 @@ class SingleEffect:
         if not commit_count:
             return too_few_operations(recording, "No transaction was committed.")
         finding = _find_second_commit(recording)
-        if finding is None or finding.valid is Verdict.UNKNOWN:
+        if finding is None or finding.result is Verdict.UNKNOWN:
             finding = _find_unexplained_balances(recording) or finding  # A certain violation comes first.
         return finding or passed("No transaction was committed twice on one node.", commits=commit_count)
 

@@ -1,6 +1,6 @@
 """The schemas of verdict.json (`VerdictDocument`) and baseline.json (`BaselineComparison`).
 
-`verdict/` fills them in, and reports read them back. Field names are keys of these files. As in Jepsen, `valid` is the
+`verdict/` fills them in, and reports read them back. Field names are keys of these files. `result` is the
 verdict of one check or threshold, and `why` is always a sentence for the user.
 
 A *check* tests one guarantee, such as linearizability. A *threshold* is a limit on a metric, such as availability.
@@ -133,7 +133,7 @@ class Overdue(msgspec.Struct, frozen=True):
 class CheckResult(msgspec.Struct, frozen=True):
     """The result of one check: its verdict, the reason in one sentence, and the evidence."""
 
-    valid: Verdict
+    result: Verdict
     why: str = ""
     evidence: list[Evidence] = []
     counts: dict[str, int] = {}
@@ -157,10 +157,10 @@ class CheckResult(msgspec.Struct, frozen=True):
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):
-    """A threshold of the experiment file, with the measured `value` and the verdict (`valid`)."""
+    """A threshold of the experiment file, with the measured `value` and the `result`."""
 
     metric: str
-    valid: str
+    result: str
     phase: str = "all"
     """This and the next three fields select one value of the metric, as in `RunMetrics.find`."""
     side: str | None = None
@@ -201,8 +201,8 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     @property
     def violated(self) -> list[str]:
         """The names of the failed checks, then the metrics of the failed thresholds."""
-        checks = [name for name, check in self.checks.items() if check.valid == Verdict.FAIL]
-        return checks + [threshold.metric for threshold in self.thresholds if threshold.valid == Verdict.FAIL]
+        checks = [name for name, check in self.checks.items() if check.result == Verdict.FAIL]
+        return checks + [threshold.metric for threshold in self.thresholds if threshold.result == Verdict.FAIL]
 
     @property
     def has_suspected_check(self) -> bool:
