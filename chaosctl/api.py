@@ -26,12 +26,12 @@ import trio
 from chaosctl.analysis.history.files.findings import CheckResult, Verdict
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.importing.checking import check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
-from chaosctl.cli.histories import check_history
-from chaosctl.cli.plans import load_plan
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.values import toml_text
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.slow_motion import run_slow_enough

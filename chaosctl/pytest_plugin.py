@@ -75,7 +75,7 @@ class ExperimentFile(pytest.File):
             yield SeedItem.from_parent(self, name=f"seed-{seed}", seed=seed, simulate=simulate)
 
     def _can_simulate(self) -> bool:
-        from chaosctl.cli.plans import load_plan
+        from chaosctl.runner.planning import load_plan
         from chaosctl.support.errors import BadInput
 
         try:
@@ -95,7 +95,7 @@ class SeedItem(pytest.Item):
 
     def runtest(self) -> None:
         """Run the seed. Raises NotAsExpected if the result is unexpected or the run cannot be completed."""
-        from chaosctl.cli.plans import load_plan
+        from chaosctl.runner.planning import load_plan
         from chaosctl.runner.run import run_in_simulation
         from chaosctl.runner.slow_motion import run_slow_enough
         from chaosctl.support.errors import ChaosctlError, ExitCode

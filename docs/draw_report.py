@@ -12,9 +12,9 @@ from pathlib import Path
 
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.cli.plans import load_plan
 from chaosctl.experiment import library
 from chaosctl.reports.html import page
+from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_in_simulation
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -17,7 +17,6 @@ import msgspec
 
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.cli.plans import load_plan
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
@@ -25,6 +24,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.machine import check_machine
+from chaosctl.runner.planning import load_plan
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
 

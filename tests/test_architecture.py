@@ -89,6 +89,11 @@ def test_a_module_imports_downwards_only() -> None:
     assert not forbidden_imports, "these import upwards"
 
 
+@pytest.mark.parametrize("name", ["api.py", "pytest_plugin.py"])
+def test_only_the_command_line_needs_cli(name: str) -> None:
+    assert "cli" not in imported_packages(parse_modules()[SOURCE / name])
+
+
 def test_no_import_cycles() -> None:
     """Imports inside functions and under TYPE_CHECKING count too."""
     modules = {module_name(path): tree for path, tree in parse_modules().items()}

@@ -12,9 +12,9 @@ import typer
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.findings import BaselineComparison
-from chaosctl.cli.plans import load_plan
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
+from chaosctl.runner.planning import load_plan
 from chaosctl.search import baseline
 from chaosctl.search.baseline import Baseline
 from chaosctl.search.pool import core_count

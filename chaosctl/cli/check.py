@@ -2,7 +2,7 @@
 
 A *run* is a folder that `chaosctl run` wrote. Its experiment names the checks, so we only compute its metrics and its
 verdict again. A *history* is a single file with the operations of clients, such as one from Jepsen. It has no
-experiment, so `histories.py` chooses its checks from the options and from the operations.
+experiment, so `check_history` chooses its checks from the options and from the operations.
 """
 
 from pathlib import Path
@@ -17,13 +17,13 @@ from chaosctl.analysis.history.files.folder import METRICS_FILE, VERDICT_FILE, w
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.importing.checking import CheckedHistory, check_history
 from chaosctl.analysis.importing.inference import HistoryOptions
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.cli.histories import check_history
 from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import showing_progress
-from chaosctl.reports.history_text import CheckedHistory, text_of
+from chaosctl.reports.history_text import text_of
 from chaosctl.reports.html.drawing import drawing_of
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput, Diagnostic, ExitCode

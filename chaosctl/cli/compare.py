@@ -19,7 +19,6 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results
 from chaosctl.cli.output import print_json, stdout_symbols, write_page
-from chaosctl.cli.plans import load_plan
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
@@ -30,6 +29,7 @@ from chaosctl.reports.ci import github
 from chaosctl.reports.searches import compare_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import load_plan
 from chaosctl.search.compare import Column, Comparison, create_folder, fill_columns, keep_worst_runs, simulate_job
 from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.compare_on_processes import prepare_process_runs

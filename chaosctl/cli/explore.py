@@ -17,13 +17,13 @@ from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, safe_join, 
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, parse_seconds
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
-from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.reports.searches import explore_text
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import plan_of
 from chaosctl.search.application.confirmation import ApplicationFile
 from chaosctl.search.application.explore import explore_application
 from chaosctl.search.dask_pool import simulation_pool

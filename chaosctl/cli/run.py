@@ -17,12 +17,13 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import exit_code_of, print_comparison, stdout_symbols
-from chaosctl.cli.plans import load_plans, recorded_command, run_one
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_run
+from chaosctl.cli.running import recorded_command, run_one
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.planning import load_plans
 from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode
 
 if TYPE_CHECKING:

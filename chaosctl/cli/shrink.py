@@ -13,13 +13,13 @@ from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.output import print_json
-from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import plan_of
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.shrink import Budget, as_document, write_file
 from chaosctl.search.shrink import shrink as shrink_experiment

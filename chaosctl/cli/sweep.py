@@ -17,13 +17,13 @@ from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
 from chaosctl.cli.output import exit_code_of, print_comparison, print_json, stdout_symbols, terminal_width, write_page
-from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.ci import github, markdown
 from chaosctl.reports.searches import sweep_text
 from chaosctl.reports.searches.sweep_text import progress_line
+from chaosctl.runner.planning import load_plans
 from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import JobRunner, core_count

@@ -16,31 +16,16 @@ evidence of those that did not pass. Only a history that is not linearizable get
 
 from collections.abc import Iterator
 
-import msgspec
-
-from chaosctl.analysis.history.files.findings import CheckResult, Counterexample
+from chaosctl.analysis.history.files.findings import Counterexample
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.importing.checking import CheckedHistory
 from chaosctl.support.text import printable, printable_json
 
 MAX_ARGUMENT_CHARS = 40
 
 MAX_ORDER_OPERATIONS = 12
 """Only the end of a longer valid order is shown."""
-
-
-class CheckedHistory(msgspec.Struct, frozen=True):
-    """An imported history, the model that it was checked against, and the results."""
-
-    path: str
-    format: str
-    model: str
-    """What the operations act on, such as "register"."""
-    has_times: bool
-    recording: Recording
-    checks: dict[str, CheckResult]
-    notes: list[str] = msgspec.field(default_factory=list)
-    """Assumptions that the import had to make, as sentences."""
 
 
 def text_of(history: CheckedHistory) -> Iterator[str]:

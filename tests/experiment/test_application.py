@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.cli.plans import load_plan
 from chaosctl.experiment.application import SERVER_PORTS
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import select_checks
+from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.servers import SERVERS
 from chaosctl.support.errors import BadInput
 

@@ -10,7 +10,7 @@ from chaosctl.analysis.history.files import folder
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.analysis.metrics import measure_all
-from chaosctl.cli.plans import run_one
+from chaosctl.cli.running import run_one
 from tests.conftest import plan_of, text_of
 
 

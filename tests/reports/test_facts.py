@@ -14,7 +14,7 @@ import pytest
 from rich.console import Console
 
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.cli.plans import run_one
+from chaosctl.cli.running import run_one
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.facts import MAX_FACTS, facts_of
 from chaosctl.reports.html import page

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from chaosctl.cli import plans
+from chaosctl.cli import running
 from chaosctl.runner import slow_motion
 from chaosctl.runner.lateness import Lateness
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
@@ -103,7 +103,7 @@ def test_slowdown_fits_the_stalls(monkeypatch, capsys, tmp_path, *, longest_s, m
     monkeypatch.setattr(slow_motion, "run_on_processes", spy)
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: cpu_probe.StallSummary(longest_s, mean_s))
 
-    assert plans.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is result
+    assert running.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is result
 
     spy.assert_called_once()
     assert spy.call_args.args[-1] == slowdown

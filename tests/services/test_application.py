@@ -12,8 +12,9 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.calls import calls_of
-from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
+from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.servers import SERVERS
 from chaosctl.support.errors import RunError
 from tests.conftest import is_as_expected

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import step_rows, untested_notes
+from chaosctl.runner.planning import load_plan
 from chaosctl.support.units import NS_PER_S
 
 pytestmark = pytest.mark.processes

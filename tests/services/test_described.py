@@ -13,11 +13,12 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.cli.running import run_one
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
 from chaosctl.experiment.service import transport_of
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
@@ -110,7 +111,7 @@ def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
 
 def test_only_packet_faults_need_namespaces(monkeypatch):
     monkeypatch.setattr(
-        "chaosctl.cli.programs.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
+        "chaosctl.runner.programs.why_namespaces_are_forbidden", lambda: "Linux forbids it. Run: sudo sysctl"
     )
     store = EXAMPLES / "kvd" / "majority.toml"
     loss = 'faults=[{ kind = "loss" }]'

@@ -13,8 +13,9 @@ import pytest
 
 from chaosctl.analysis.history.records import FaultRow, MessageRow
 from chaosctl.analysis.verdict.coverage import coverage_gaps
-from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
+from chaosctl.runner.planning import load_plan
 from chaosctl.support.units import NS_PER_MS
 
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("labels")]

@@ -18,9 +18,10 @@ from subprocess import PIPE
 
 import pytest
 
-from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.cli.running import run_one
 from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
+from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.ports import split_address

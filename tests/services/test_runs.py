@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.cli.plans import load_plan, run_one
+from chaosctl.cli.running import run_one
+from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import IS_FULL

@@ -10,10 +10,9 @@ An experiment names its programs in one of three ways. `system.command` is a nod
 
 import os
 import shutil
+import sys
 from collections.abc import Sequence
 from pathlib import Path
-
-import typer
 
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, SystemTable
@@ -109,7 +108,7 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
         # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
         setting = next(packet_settings(experiment), ("system", "service", "network"))
         raise BadInput(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
-    typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
+    sys.stderr.write(f"Other users of this machine can connect to {system.subject} during the run: {reason}\n")
 
 
 def _require_environment_variables(experiment: Experiment, toml_file: Path) -> None:

@@ -2,7 +2,7 @@
 
     chaosctl check history.edn
 
-No experiment names the checks, so they follow from the data type of the history, which history_inference.py detects.
+No experiment names the checks, so they follow from the data type of the history, which inference.py detects.
 A wrong guess can make a correct system fail. So the result lists every assumption, and a failure comes with hints on
 the options that might explain it.
 """
@@ -26,11 +26,24 @@ from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistor
 from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.experiment.suggestions import unknown_name_text
-from chaosctl.reports.history_text import CheckedHistory
 from chaosctl.support.errors import BadInput
 
 CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
 """The checks that take a model. They get the whole history, even if it has many keys."""
+
+
+class CheckedHistory(msgspec.Struct, frozen=True):
+    """An imported history, the model that it was checked against, and the results."""
+
+    path: str
+    format: str
+    model: str
+    """What the operations act on, such as "register"."""
+    has_times: bool
+    recording: Recording
+    checks: dict[str, CheckResult]
+    notes: list[str] = msgspec.field(default_factory=list)
+    """Assumptions that the import had to make, as sentences."""
 
 
 def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
