@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from chaosctl.experiment.load import load
-from chaosctl.runner.catalogue import catalogue, load_workload, pattern_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
@@ -15,5 +15,5 @@ def simulate(toml: str, *overrides: str, seed: int = 1, results: Path | None = N
     `overrides` are arguments of `--set`, such as `workload.clients=16`.
     """
     experiment = load(toml, catalogue(), overrides=overrides)
-    plan = make_plan(experiment, seed, pattern_of(experiment), load_workload)
+    plan = make_plan(experiment, seed)
     return run_in_simulation(plan, results)

@@ -23,7 +23,6 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
 from chaosctl.reports.fault_text import describe_fault
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.machine import check_machine
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement
@@ -114,7 +113,7 @@ def _missing_software(*names: str) -> str:
     """Return what this machine lacks to run these experiments, or ""."""
     try:
         for name in names:
-            check_machine(load_plan(library.find_experiment(name), seed=0, overrides=(), simulate=False))
+            load_plan(library.find_experiment(name), seed=0, overrides=(), simulate=False).subject.check_machine()
     except (MissingRequirement, BadInput) as error:  # The files are valid, but an option may need a newer server.
         return str(error)
     return ""

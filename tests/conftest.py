@@ -18,7 +18,7 @@ from chaosctl.analysis.verdict.decide import judge_check
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
@@ -159,9 +159,8 @@ class Run:
 def plan_of(text: str, seed: int | None = None, overrides: list[str] | None = None) -> Plan:
     """Return the plan of an experiment's text."""
     experiment = load(text, catalogue(), overrides=overrides or [])
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
     chosen = seed if seed is not None else experiment.seed
-    return make_plan(experiment, chosen or 0, pattern, load_workload)
+    return make_plan(experiment, chosen or 0)
 
 
 def text_of(experiment: str) -> str:

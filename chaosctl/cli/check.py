@@ -172,15 +172,14 @@ def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
 def _reevaluate(folder: Path) -> StoredRun:
     """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
     from chaosctl.analysis.metrics import measure_all  # noqa: PLC0415 - slow to import.
-    from chaosctl.runner.catalogue import pattern_of  # noqa: PLC0415 - slow to import.
-    from chaosctl.runner.plan import select_checks  # noqa: PLC0415 - slow to import.
+    from chaosctl.runner.subjects import subject_of  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
     run = read_run(folder)
     experiment = recorded_experiment(run)
-    pattern = pattern_of(experiment)
+    subject = subject_of(experiment)
     metrics = measure_all(run.recording, experiment.own_metrics)
-    verdict = judge(run.recording, experiment.expect, select_checks(experiment, pattern), metrics)
+    verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
     return replace(run, verdict=verdict, metrics=metrics)
 
 

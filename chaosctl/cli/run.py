@@ -138,7 +138,7 @@ def _require_slowdown_possible(plans: list[Plan], *, simulate: bool) -> None:
     """Raise BadInput if --slowdown cannot be applied to all plans."""
     if simulate:
         raise BadInput("--slowdown: has no effect with --simulate. Remove one of the two options.")
-    real_time_experiments = [plan.experiment.name for plan in plans if not plan.can_run_slower]
+    real_time_experiments = [plan.experiment.name for plan in plans if not plan.subject.can_run_slower]
     if real_time_experiments:
         names = ", ".join(real_time_experiments)
         raise BadInput(f"--slowdown: {names} uses your own program or a real server. chaosctl cannot slow it down.")

@@ -177,7 +177,9 @@ class Application:
             now_ns = self.clock.now_ns()
             waited_ns = now_ns - since_ns
             new_problems = self.journal.problems - earlier_problems
-            most_exits, failing_node = max((new_problems[node, Died.event_name()], node) for node in self.plan.nodes)
+            most_exits, failing_node = max(
+                (new_problems[node, Died.event_name()], node) for node in self.plan.subject.nodes
+            )
 
             keeps_exiting = most_exits >= MAX_EARLY_EXITS and waited_ns >= self._settle_ns
             # Only "idle" matters here, and for that it is enough to say that at least one request lacks an effect.

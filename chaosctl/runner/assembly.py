@@ -33,7 +33,7 @@ from chaosctl.runner.router import Router
 from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.runtimes.runtime import Runtime
 from chaosctl.runner.script import Script
-from chaosctl.runner.servers import Servers, create_servers
+from chaosctl.runner.servers import Servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.system_control import SystemControl
 from chaosctl.runner.trial_client import TrialClient
@@ -66,7 +66,7 @@ def _make_system(
     plan: Plan, runtime: Runtime, journal: Journal, folder: RunFolder | None, origin_ns: int
 ) -> SystemControl:
     """Build the nodes, their servers and the network between them."""
-    servers = Servers(create_servers(plan, folder.path) if folder else [], runtime, journal)
+    servers = Servers(plan.subject.backend_servers(folder.path) if folder else [], runtime, journal)
     launch_config = make_launch_config(
         plan,
         folder.data_directory if folder else lambda _node: "",
@@ -75,9 +75,9 @@ def _make_system(
         databases=servers.addresses(),
         broker=servers.broker_address(),
     )
-    members = Members(plan.nodes, launch_config, runtime, journal)
+    members = Members(plan.subject.nodes, launch_config, runtime, journal)
 
-    network = Network(plan.experiment.network, plan.placement, random_stream(plan.seed, "network"))
+    network = Network(plan.experiment.network, plan.subject.placement, random_stream(plan.seed, "network"))
     maelstrom_services = create_services(LazyRandom(plan.seed, "services"))
     has_adapters = plan.experiment.system.has_services
     router = Router(runtime, network, members, journal, maelstrom_services, has_adapters=has_adapters)
@@ -95,7 +95,7 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
     members = control.members
 
     wire = _ClientWire(clock, control.router, journal)
-    clients = Clients(experiment.workload, plan.workload, plan.serving_nodes, wire, plan.seed)
+    clients = Clients(experiment.workload, plan.workload, plan.subject.serving_nodes, wire, plan.seed)
     script = Script(experiment.workload.script, plan.workload, control, clients)
     finish_operations = partial(_finish_operations, clock, clients)
     application = None
@@ -107,7 +107,7 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
         wire.preflight = Preflight(experiment.system, plan.workload, clients, finish_operations)
 
     # Only a service or the user's command may have followers that leave operations to their leader.
-    health = Health(plan.workload, every_node_serves=plan.pattern is not None or application is not None)
+    health = Health(plan.workload, every_node_serves=bool(experiment.system.pattern) or application is not None)
     recovery_random = random_stream(plan.seed, "recovery")
     recovery = Recovery(health, clients, plan.workload, recovery_random, clock.now_ns, finish_operations)
     timer = RecoveryTimer(plan.recovery_timeout_s, members, journal)

@@ -227,7 +227,7 @@ class Conductor:
         node's messages. If that is 2 s, the nodes get at least 3 rounds of 2 s.
         """
         settle_ns = to_ns(self.plan.settle_s)
-        may_gossip_slowly = self.plan.pattern is None and self.plan.workload.settle
+        may_gossip_slowly = self.members.is_external and self.plan.workload.settle
         if not may_gossip_slowly:
             return settle_ns
         gossip_ns = min(GOSSIP_ROUNDS * self.router.longest_silence_ns, MAX_SETTLE_NS)

@@ -24,7 +24,7 @@ def max_events_per_s(plan: Plan) -> int:
     workload = plan.experiment.workload
     requests_per_s = workload.rate
     if requests_per_s is None:
-        requests_per_s = workload.client_count(len(plan.serving_nodes)) / MIN_ANSWER_TIME_S
-    node_count = len(plan.nodes)
+        requests_per_s = workload.client_count(len(plan.subject.serving_nodes)) / MIN_ANSWER_TIME_S
+    node_count = len(plan.subject.nodes)
     events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST
     return min(MAX_EVENTS_PER_S, round(node_count * events_per_node))

@@ -22,7 +22,6 @@ from chaosctl.runner.machine import connect_service, mount_disks
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.run_folder import RunFolder
-from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
 
@@ -45,7 +44,7 @@ def host_on_processes(
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     interrupts = Interrupts(status)
     # A service may write hundreds of megabytes, so its data is removed after the run.
-    service_nodes = plan.nodes if plan.experiment.system.has_services else ()
+    service_nodes = plan.subject.nodes if plan.experiment.system.has_services else ()
 
     # `supervisor`, `carrier` and `why_no_power_cut` come from the `with` below, which must surround `trio.run`.
     async def root_task() -> None:
@@ -108,8 +107,6 @@ def _host_simulation(
     interrupts: Interrupts | None = None,
 ) -> None:
     """Run `main` and update `status`. A simulation that exceeds its event limit is recorded as incomplete."""
-    from chaosctl.node.node import Node
-    from chaosctl.runner.runtimes.simulated_node import SimulatedHost
     from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
     from chaosctl.runner.runtimes.virtual_clock import LimitReached
 
@@ -118,22 +115,22 @@ def _host_simulation(
     async def root_task(runtime: Simulation) -> None:
         conductor = assemble(plan, runtime, recorder)
         if report_points:
-            for node in plan.nodes:
+            for node in plan.subject.nodes:
                 conductor.members.arm(node, ArmedPoint(EVERY_POINT, EVERY_PASS, "report"))
         try:
             with interrupts.cancellable() if interrupts else nullcontext():
                 await _run_and_update_status(main, conductor, status)
         finally:
-            status.stderr = {node: runtime.stderr(node) for node in plan.nodes}
-
-    def create_node(launch: Launch, host: SimulatedHost) -> Node:
-        assert plan.pattern is not None, "simulation refuses commands before it asks for a node"
-        return Node(host, plan.pattern, launch.settings)
+            status.stderr = {node: runtime.stderr(node) for node in plan.subject.nodes}
 
     try:
         with interrupts or nullcontext():
             run_simulated(
-                plan.seed, root_task, create_node, max_events_per_s(plan), is_interrupted=lambda: status.interrupted
+                plan.seed,
+                root_task,
+                plan.subject.simulate_node,
+                max_events_per_s(plan),
+                is_interrupted=lambda: status.interrupted,
             )
     except LimitReached as limit:
         record_limit(recorder, status.end_ns, str(limit))

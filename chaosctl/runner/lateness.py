@@ -106,7 +106,7 @@ class Lateness:
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
         """Return the slowdown that would have kept a delay below the limit, or 0 if none helps."""
-        if not self._plan.can_run_slower:
+        if not self._plan.subject.can_run_slower:
             return 0
         real_delay_s = delay_ns / NS_PER_S * self._runtime.slowdown  # This run may already be in slow motion.
         slowdown = slowdown_for(real_delay_s, limit_s)

@@ -63,8 +63,8 @@ def make_launch_config(
 
     settings = Settings(
         pattern=pattern,
-        placement={role: list(hosts) for role, hosts in plan.placement.items()} or None,
-        options=plan.timeouts.node_options,
+        placement={role: list(hosts) for role, hosts in plan.subject.placement.items()} or None,
+        options=plan.subject.timeouts.node_options,
         broken=system.broken,
         seed=plan.seed,
         origin_ns=origin_ns,
@@ -73,7 +73,7 @@ def make_launch_config(
         disk_sync=experiment.disk.sync,
         broker=broker,
     )
-    leader_event, stepped_down_event = plan.leader_events
+    leader_event, stepped_down_event = plan.subject.leader_events
     return LaunchConfig(
         command=_command_of(system),
         settings=settings,

@@ -9,30 +9,14 @@ from typing import TYPE_CHECKING
 from chaosctl.experiment.service import transport_of
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.run_folder import RunFolder
-from chaosctl.services.backends.launch import load_server
+from chaosctl.runner.subjects.services import ServicesSubject
 from chaosctl.services.linux.power_cut import mount_power_cut_disks
 from chaosctl.services.linux.small_disk import enter_mount_namespace
-from chaosctl.support.errors import MissingRequirement, require_linux
+from chaosctl.support.errors import MissingRequirement
 
 if TYPE_CHECKING:
     from chaosctl.services.linux.packets import PacketNetwork
     from chaosctl.services.linux.tcp_proxy import TcpProxy
-
-
-def check_machine(plan: Plan) -> None:
-    """Raise MissingRequirement if this machine lacks a server or a permission that the plan needs."""
-    require_linux()
-    for kind in plan.server_kinds:
-        if install_command := load_server(kind).install_command():
-            raise MissingRequirement(
-                f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {install_command}"
-            )
-    if (
-        plan.servers_with_disk_faults
-    ):  # A disk that a fault can fill is a file system of its own, which must be mounted.
-        why_not = enter_mount_namespace()
-        if why_not:
-            raise MissingRequirement(f"{plan.experiment.name}: unknown, not run: {why_not}")
 
 
 @contextmanager
@@ -55,14 +39,15 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
     if transport_of(plan.experiment) == "packets":
         capture = str((folder.path / "packets.pcapng").absolute()) if service and service.capture else ""
         carrier: TcpProxy | PacketNetwork = PacketNetwork(
-            plan.nodes, ports, plan.experiment.network, plan.seed, capture
+            plan.subject.nodes, ports, plan.experiment.network, plan.seed, capture
         )
     else:
         # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
-        is_private = plan.system_class.is_private if plan.system_class else bool(system.servers())
-        carrier = TcpProxy(plan.nodes, ports, is_private=is_private)
+        assert isinstance(plan.subject, ServicesSubject)
+        is_private = plan.subject.system_class.is_private if plan.subject.system_class else bool(system.servers())
+        carrier = TcpProxy(plan.subject.nodes, ports, is_private=is_private)
     with carrier:
-        data_folders = {node: Path(folder.data_directory(node)) for node in plan.nodes}
+        data_folders = {node: Path(folder.data_directory(node)) for node in plan.subject.nodes}
         write_instructions(plan.experiment, carrier, data_folders)
         yield carrier
 
@@ -74,14 +59,14 @@ def mount_disks(plan: Plan, folder: RunFolder) -> Iterator[str]:
     Yield "" on success. If this machine cannot mount them, raise MissingRequirement. A stepwise run, which tries its
     faults one at a time, can skip the power cut. For such a run, yield the reason instead of raising it.
     """
-    if not plan.loses_power:
+    if not (isinstance(plan.subject, ServicesSubject) and plan.subject.loses_power):
         yield ""
         return
 
     with ExitStack() as stack:
         why_not = enter_mount_namespace() if os.geteuid() == 0 else ""
         if not why_not:
-            data_folders = [Path(folder.data_directory(node)) for node in plan.nodes]
+            data_folders = [Path(folder.data_directory(node)) for node in plan.subject.nodes]
             try:
                 stack.enter_context(mount_power_cut_disks(data_folders))
             except MissingRequirement as missing:

@@ -7,9 +7,10 @@ from pathlib import Path
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.runner.catalogue import catalogue, load_workload, pattern_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.programs import resolve_programs
+from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput, Diagnostic
 
 RANDOM_SEED_BITS = 32
@@ -46,18 +47,16 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     if simulate is None:
         simulate = not experiment.system.is_external
     _require_allowed_runtime(experiment, path, simulate=simulate)
+    if simulate and (why_not := subject_of(experiment).why_not_simulated(path)):
+        raise BadInput(f"{path}: {why_not}")
     if experiment.system.is_external:
-        experiment = resolve_programs(experiment, path, simulate=simulate)
+        experiment = resolve_programs(experiment, path)
 
-    pattern = pattern_of(experiment)
     if seed is None:
         seed = experiment.seed
     if seed is None:
         seed = secrets.randbits(RANDOM_SEED_BITS)
-    plan = make_plan(experiment, seed, pattern, load_workload)
-    if simulate:
-        _require_no_real_servers(plan, path)
-    return plan
+    return make_plan(experiment, seed)
 
 
 def _require_allowed_runtime(experiment: Experiment, path: Path, *, simulate: bool) -> None:
@@ -67,14 +66,3 @@ def _require_allowed_runtime(experiment: Experiment, path: Path, *, simulate: bo
         raise BadInput(f"{path}: cannot run in simulation: {expect.why}. Use `chaosctl run` without --simulate.")
     if not simulate and "processes" not in expect.runtimes:
         raise BadInput(f"{path}: cannot run on processes: {expect.why}. Use `chaosctl run` with --simulate.")
-
-
-def _require_no_real_servers(plan: Plan, path: Path) -> None:
-    """Raise BadInput if the plan needs a real database or broker, which a simulation cannot include."""
-    if plan.server_kinds:
-        option = "backend" if plan.databases else "broker"
-        kinds = " and ".join(plan.server_kinds)
-        raise BadInput(
-            f"{path}: system.options.{option}: {kinds} cannot be simulated. Use `chaosctl run` without --simulate, "
-            'and set runtimes = ["processes"] and why in [expect].'
-        )

@@ -24,19 +24,16 @@ from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, require_linux
 from chaosctl.support.masking import references
-from chaosctl.support.text import shell_argument
 
 INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", ".sh": "sh"}
 """The usual interpreter of a script, by file extension."""
 
 
-def resolve_programs(experiment: Experiment, toml_file: Path, *, simulate: bool) -> Experiment:
+def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
     """Return the experiment, which was read from `toml_file`, with absolute paths for its programs.
 
     Raises BadInput if a program, an environment variable or a required Linux feature is missing.
     """
-    if simulate:
-        raise BadInput(f"{toml_file}: {_why_not_simulated(experiment.system, toml_file)}")
     require_linux()
     _require_environment_variables(experiment, toml_file)
 
@@ -47,18 +44,6 @@ def resolve_programs(experiment: Experiment, toml_file: Path, *, simulate: bool)
 
     faults = [_resolve_fault(fault, toml_file, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
-
-
-def _why_not_simulated(system: SystemTable, toml_file: Path) -> str:
-    if system.services:
-        return (
-            "system.services: an application cannot be simulated. "
-            f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(toml_file)}"
-        )
-    advice = "Use `chaosctl run` without --simulate."
-    if system.service:
-        return f"system.service: your own service cannot be simulated. {advice}"
-    return f"system.command: your own node cannot be simulated. {advice}"
 
 
 # What this machine must have.

@@ -70,7 +70,7 @@ class Queries:
     async def _run_query(self, query: QueryTable) -> QueryResult:
         """Have the first listening replica of the query's service run it, and wait for the file with the result."""
         service = query.service or services_for(query, self._plan.experiment.system)[0]
-        listening = [node for node in self._plan.placement[service] if self._members.is_listening(node)]
+        listening = [node for node in self._plan.subject.placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")
 

@@ -9,7 +9,6 @@ from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.run_info import describe_run
 from chaosctl.support.errors import ExitCode
 
 
@@ -61,7 +60,7 @@ class RunStatus(msgspec.Struct):
 
 def make_recording(plan: Plan, recorder: Recorder, status: RunStatus, *, is_simulated: bool) -> Recording:
     """Return the input of checks and metrics: the recorded rows, together with the facts of the plan."""
-    info = describe_run(plan, status.load_end_ns, status.end_ns, is_simulated=is_simulated)
+    info = plan.describe_run(status.load_end_ns, status.end_ns, is_simulated=is_simulated)
     recording = recorder.recording(info)
     recording.complete = status.complete
     return recording

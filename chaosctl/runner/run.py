@@ -20,11 +20,11 @@ from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_on_processes, host_recorded_simulation, host_simulation_in_memory
-from chaosctl.runner.machine import check_machine
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.trials import Search, Trials
+from chaosctl.support.errors import require_linux
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""
@@ -44,7 +44,8 @@ def run_on_processes(
     RunError if the run cannot finish.
     """
     plan.experiment.code.activate()
-    check_machine(plan)
+    require_linux()
+    plan.subject.check_machine()
     folder = RunFolder.create(plan, results_folder, "processes", slowdown)
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
@@ -97,7 +98,7 @@ def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, status: 
 
     recording = make_recording(plan, recorder, status, is_simulated=folder is None or folder.is_simulated)
     metrics = measure_all(recording, plan.experiment.own_metrics)
-    verdict = judge(recording, plan.experiment.expect, plan.check_names, metrics)
+    verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, metrics)
 
     if folder is not None:
         folder.write_findings(metrics, verdict)

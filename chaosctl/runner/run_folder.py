@@ -26,7 +26,6 @@ from chaosctl.experiment.service import transport_of
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunStatus
-from chaosctl.runner.run_info import describe_run
 from chaosctl.runner.source import source_digest
 from chaosctl.runner.trust import trust
 from chaosctl.support.error_messages import cannot_write, converting_errors
@@ -59,7 +58,7 @@ class RunFolder:
         The folder names the user's Python files. We mark them as trusted, or `chaosctl check` would not load them.
         """
         experiment = plan.experiment
-        tested_versions = {"system": plan.system_class.version()} if plan.system_class else {}
+        tested_versions = plan.subject.versions()
         if experiment.code:
             tested_versions["your code"] = experiment.code.digest
             trust(experiment.code)
@@ -69,7 +68,7 @@ class RunFolder:
         run_folder = cls(path, plan, runtime, slowdown, tested_versions)
         try:
             (path / layout.EXPERIMENT_FILE).write_text(dump(experiment), encoding="utf-8")
-            for node in plan.nodes:
+            for node in plan.subject.nodes:
                 Path(run_folder.data_directory(node)).mkdir(parents=True)
         except OSError as error:
             raise cannot_write(path, error) from error
@@ -113,7 +112,7 @@ class RunFolder:
             raise RunError("\n".join(lines)) from error
 
     def _run_json(self, status: RunStatus) -> dict[str, object]:
-        info = describe_run(self.plan, status.load_end_ns, status.end_ns, is_simulated=self.is_simulated)
+        info = self.plan.describe_run(status.load_end_ns, status.end_ns, is_simulated=self.is_simulated)
         return {
             "format": layout.FORMAT_VERSION,
             "experiment": self.plan.experiment.name,

@@ -47,8 +47,7 @@ def extend_plan(plan: Plan, verdict: VerdictDocument) -> Plan | None:
     if not (verdict.is_suspected and longer_periods):
         return None
     experiment = plan.experiment.model_copy(update={key: float(seconds) for key, seconds in longer_periods.items()})
-    # A workload has state, so the new plan needs a new one of the same class.
-    return make_plan(experiment, plan.seed, plan.pattern, lambda _name: type(plan.workload))
+    return make_plan(experiment, plan.seed)
 
 
 def judge_in_simulation(
@@ -65,4 +64,4 @@ def judge_in_simulation(
     recording = make_recording(plan, recorder, status, is_simulated=True)
     expect = plan.experiment.expect
     metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
-    return recording, judge(recording, expect, plan.check_names, metrics)
+    return recording, judge(recording, expect, plan.subject.check_names, metrics)

@@ -10,7 +10,7 @@ its unfinished work (see `verdict/liveness.py`).
 """
 
 import secrets
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Literal
@@ -21,9 +21,8 @@ import trio
 from chaosctl.analysis.history.event_types.runner import ServerExited, ServerKilled, ServerStarted
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
-from chaosctl.node.pattern import MESSAGE_BROKER, Backend, server_of
+from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
 from chaosctl.runner.journal import Journal
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.runtimes.runtime import Launch, Runtime
 from chaosctl.services.backends.launch import create_server, is_serving
 from chaosctl.services.backends.redis_server import DURABILITY_PROMISES
@@ -66,11 +65,13 @@ class ServerState(msgspec.Struct):
     is_full: bool = False
 
 
-def create_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
-    """Return the servers that a plan needs, without starting them."""
+def create_servers(
+    databases: Mapping[str, Backend], broker_sync: BrokerSync | None, with_small_disk: Collection[str], run_folder: Path
+) -> list[ServerState]:
+    """Return a database for each of these nodes, and a broker if it has a sync policy, without starting them."""
     root = run_folder.absolute() / "servers"
     states = []
-    for node, kind in plan.databases.items():
+    for node, kind in databases.items():
         name = server_of(node)
         data = root / name / "data"
         # An abstract Unix socket. The colon makes it look like a Windows path, so psycopg tries no DNS lookup.
@@ -84,12 +85,12 @@ def create_servers(plan: Plan, run_folder: Path) -> list[ServerState]:
                 server=database,
                 folder=data,
                 address=address,
-                has_small_disk=name in plan.servers_with_disk_faults,
+                has_small_disk=name in with_small_disk,
             )
         )
-    if plan.broker_sync is not None:
+    if broker_sync is not None:
         data = root / MESSAGE_BROKER / "data"
-        redis = create_server("redis", data, str(data), sync=plan.broker_sync)
+        redis = create_server("redis", data, str(data), sync=broker_sync)
         states.append(ServerState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
     return states
 

@@ -24,10 +24,10 @@ def run_slow_enough(
     If the machine disturbs the run all the same, repeat it more slowly. `notify` receives notices for the user.
     """
     require_linux()
-    if not plan.can_run_slower:
+    if not plan.subject.can_run_slower:
         return run_on_processes(plan, results_folder, watch)
 
-    node_count = len(plan.nodes)
+    node_count = len(plan.subject.nodes)
     slowdown = choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, node_count)
     if slowdown > 1:
         why = "This machine is busy" if node_count <= MANY_NODES else f"{node_count} nodes share this machine"
@@ -36,7 +36,7 @@ def run_slow_enough(
     while slowdown := slowdown_to_repeat(run, slowdown):
         notify(f"This machine became busy during the run: repeating it {slowdown:g} times slower.")
         # The workload remembers the run, such as the locks that its clients hold, so each run needs a new one.
-        fresh_plan = make_plan(plan.experiment, plan.seed, plan.pattern, lambda _name: type(plan.workload))
+        fresh_plan = make_plan(plan.experiment, plan.seed)
         repetition = run_on_processes(fresh_plan, results_folder, watch, slowdown)
 
         # A check is "suspected" if it found what may be a bug, but could not prove it. Real processes never run the

@@ -141,7 +141,7 @@ class Steps(msgspec.Struct):
             return application_plan(
                 as_written(experiment.system), timeout_s, experiment.expect.promises, experiment.duration
             )
-        return default_plan(self.plan.nodes, timeout_s, experiment.expect.promises, experiment.duration)
+        return default_plan(self.plan.subject.nodes, timeout_s, experiment.expect.promises, experiment.duration)
 
     async def _run_step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
@@ -275,7 +275,7 @@ class Steps(msgspec.Struct):
 
     def _has_stored_data(self) -> bool:
         """Return whether some node has written a file."""
-        return any(any(self.members.data_directory(node).iterdir()) for node in self.plan.nodes)
+        return any(any(self.members.data_directory(node).iterdir()) for node in self.plan.subject.nodes)
 
     def _record_not_tried(self, name: str, why: str) -> None:
         self.journal.event(NotTried, fault=name, why=why)

@@ -28,7 +28,7 @@ class SystemControl:
 
         self.nodes = members.names
         self.servers = servers.names  # `Control` wants only the names here. `backend_servers` controls them.
-        self.placement = plan.placement
+        self.placement = plan.subject.placement
         self.has_labels = router.traffic is not None
         self.random = random_stream(plan.seed, "faults")
 

@@ -66,7 +66,7 @@ class TrialClient:
         """The kinds of messages that occur without requests, such as polls."""
         self.wait_limit_ns = MIN_WAIT_LIMIT_NS
         """Bounds each wait for something that may never happen. It is far longer than a healthy request takes."""
-        self._service_of_node = {node: name for name, nodes in self.plan.placement.items() for node in nodes}
+        self._service_of_node = {node: name for name, nodes in self.plan.subject.placement.items() for node in nodes}
         self._messages: deque[LabelledMessage] = deque(maxlen=MAX_MESSAGES)
         # How each attempt ended, by `id(invocation)`. Two attempts of one request may compare equal, so the invocation
         # itself cannot be the key.
@@ -102,7 +102,7 @@ class TrialClient:
         """Return a request with a new ID for each replica that serves the operation."""
         example = self.plan.workload.scripted(operation, None)  # Never sent: it only shows which service to ask.
         service = self._service_of_node[example.node or ""]
-        replicas = self.plan.placement[service]
+        replicas = self.plan.subject.placement[service]
         return [replace(self.plan.workload.scripted(operation, None), node=node) for node in replicas]
 
     async def send(self, request: Invocation) -> Operation:
@@ -120,7 +120,7 @@ class TrialClient:
         """Wait until every node listens, unless one is gone for good."""
 
         def is_any_down() -> bool:
-            return not all(map(self.members.is_listening, self.plan.nodes)) and not self.members.has_lost_node
+            return not all(map(self.members.is_listening, self.plan.subject.nodes)) and not self.members.has_lost_node
 
         await self.clock.wait_while(is_any_down, timeout_ns=self.members.init_timeout_ns)
 

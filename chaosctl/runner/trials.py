@@ -270,7 +270,7 @@ class Trials:
         *passes on* a request if it commits something to a server, or calls another of the user's programs. We trust the
         absence of such a message only if every sample of this operation had one.
         """
-        (replicas,) = (nodes for nodes in self.plan.placement.values() if request.node in nodes)
+        (replicas,) = (nodes for nodes in self.plan.subject.placement.values() if request.node in nodes)
         services = self.plan.experiment.system.all_services()
 
         def passes_on(message: LabelledMessage) -> bool:

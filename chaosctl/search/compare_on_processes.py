@@ -26,7 +26,7 @@ def prepare_process_runs(comparison: Comparison, folder: Path) -> RunJobs:
     """Set the comparison's slowdown, and return a function that runs its jobs and keeps the runs below `folder`."""
     require_linux()
     plans = [plan_of(SeedJob(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
-    can_run_slower = all(plan.can_run_slower for plan in plans)
+    can_run_slower = all(plan.subject.can_run_slower for plan in plans)
     if can_run_slower:
         comparison.slowdown = max(map(_slowdown_for_plan, plans))
     return partial(_run_jobs, comparison, folder, may_start_over=can_run_slower)
@@ -61,4 +61,4 @@ def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *
 
 def _slowdown_for_plan(plan: Plan) -> float:
     """Return the slowdown that a plan would get if it ran alone."""
-    return choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, len(plan.nodes))
+    return choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, len(plan.subject.nodes))

@@ -219,7 +219,7 @@ def explore(
     expect = experiment.expect.model_copy(update={"thresholds": []})
     changes = {"faults": operator_commands(experiment), "expect": expect, "seed": seed}
     experiment_toml = dump(experiment.model_copy(update=changes))
-    fault_free, _pattern, durations = parse_once(experiment_toml)
+    fault_free, durations = parse_once(experiment_toml)
 
     without_faults = try_schedule(ScheduleJob(experiment_toml, seed, schedule=(), occurrences=options.occurrences))
     exploration = Exploration(fault_free, seed, experiment_toml, durations, without_faults)

@@ -21,7 +21,6 @@ from chaosctl.analysis.history.files.folder import (
 )
 from chaosctl.analysis.history.files.log_files import read_lines
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.runner.catalogue import load_workload, pattern_of
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.recorded import recorded_experiment
@@ -64,7 +63,7 @@ def replay(folder: Path) -> Replay:
     if experiment.system.pattern is None:
         raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
 
-    plan = make_plan(experiment, int(metadata["seed"]), pattern_of(experiment), load_workload)
+    plan = make_plan(experiment, int(metadata["seed"]))
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
         replay_folder = run_in_simulation(plan, Path(results)).folder
         assert replay_folder is not None, "a run into a folder has one"

@@ -24,15 +24,14 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
-from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
 from chaosctl.node.messages import RUNNER
-from chaosctl.node.pattern import Pattern
-from chaosctl.runner.catalogue import catalogue, load_check, load_workload, pattern_of
-from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.catalogue import catalogue, load_check
+from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
+from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import RunError
 
 PointAction = Literal["crash", "crash-late", "stall"]
@@ -99,9 +98,9 @@ class FaultDurations(NamedTuple):
     late: float
 
     @classmethod
-    def of(cls, experiment: Experiment, pattern: Pattern | None) -> "FaultDurations":
+    def of(cls, experiment: Experiment) -> "FaultDurations":
         """Derive the durations from the pattern's timeouts, or from the client timeout if it has none."""
-        lengths = Timeouts(experiment, pattern).seconds_by_option.values()
+        lengths = subject_of(experiment).timeouts.seconds_by_option.values()
         timeouts = [length for length in lengths if length > 0] or [experiment.workload.timeout]
         return cls(round(FAST_FACTOR * min(timeouts), 6), round(LATE_FACTOR * max(timeouts), 6))
 
@@ -139,11 +138,11 @@ class ScheduleResult:
 def try_schedule(job: ScheduleJob) -> ScheduleResult:
     """Simulate a schedule in memory. Only the verdict matters, so no metrics are computed."""
     started = time.process_time()
-    experiment, pattern, durations = parse_once(job.experiment_toml)
+    experiment, durations = parse_once(job.experiment_toml)
     faulty = with_schedule(experiment, job.schedule, durations)
-    plan = plan_of(faulty, job.seed, pattern)
+    plan = make_plan(faulty, job.seed)
     needs_sites = job.occurrences > 0
-    needs_messages = needs_sites or any("messages" in load_check(name).needs for name in plan.check_names)
+    needs_messages = needs_sites or any("messages" in load_check(name).needs for name in plan.subject.check_names)
 
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)
@@ -170,16 +169,11 @@ def try_schedule(job: ScheduleJob) -> ScheduleResult:
     )
 
 
-def plan_of(experiment: Experiment, seed: int, pattern: Pattern | None) -> Plan:
-    return make_plan(experiment, seed, pattern, load_workload)
-
-
 @lru_cache(maxsize=8)
-def parse_once(experiment_toml: str) -> tuple[Experiment, Pattern | None, FaultDurations]:
-    """Parse an experiment once per worker, and return it with its pattern and fault durations."""
+def parse_once(experiment_toml: str) -> tuple[Experiment, FaultDurations]:
+    """Parse an experiment once per worker, and return it with its fault durations."""
     experiment = load(experiment_toml, catalogue())
-    pattern = pattern_of(experiment)
-    return experiment, pattern, FaultDurations.of(experiment, pattern)
+    return experiment, FaultDurations.of(experiment)
 
 
 def faults_at(site: FaultSite) -> list[PlacedFault]:

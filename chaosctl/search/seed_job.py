@@ -21,7 +21,6 @@ from chaosctl.analysis.history.files.measurements import MetricKey, RunMetrics
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.verdict.decide import judge
-from chaosctl.runner.catalogue import load_workload, pattern_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.search_runs import simulate_to_verdict
@@ -120,7 +119,7 @@ def plan_of(job: SeedJob) -> Plan:
     experiment = load_cached(job.experiment_toml)
     if job.swarm:
         experiment = draw_experiment(experiment, job.seed)
-    return make_plan(experiment, job.seed, pattern_of(experiment), load_workload)
+    return make_plan(experiment, job.seed)
 
 
 def flatten_metrics(metrics: RunMetrics) -> dict[str, float]:
@@ -148,7 +147,7 @@ def _ignore_ineffective_faults(run: RunResult) -> RunResult:
     if not effective:
         return run
     recording = replace(recording, faults=[row for row in recording.faults if row.name in effective])
-    verdict = judge(recording, plan.experiment.expect, plan.check_names, run.metrics)
+    verdict = judge(recording, plan.experiment.expect, plan.subject.check_names, run.metrics)
     return msgspec.structs.replace(run, recording=recording, verdict=verdict)
 
 
@@ -166,8 +165,7 @@ def _error_result(job: SeedJob, error: RunError) -> SeedResult:
 
 def _summarize_run(job: SeedJob, run: RunResult, wall_s: float) -> SeedResult:
     recording, verdict = run.recording, run.verdict
-    pattern = run.plan.pattern
-    rare_events = pattern.sometimes if pattern else ()
+    rare_events = run.plan.subject.rare_events
     event_counts = Counter(event.event for event in recording.events)
     leader_event = recording.info.leader_event
     return SeedResult(

@@ -19,7 +19,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, ScriptStep
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.runner.catalogue import catalogue, load_workload, pattern_of
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
@@ -265,8 +265,7 @@ def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
 
 
 def _plan(experiment: Experiment) -> Plan:
-    pattern = pattern_of(experiment)
-    return make_plan(experiment, experiment.seed or 0, pattern, load_workload)
+    return make_plan(experiment, experiment.seed or 0)
 
 
 def _simulate(plan: Plan) -> _RunSummary:

@@ -15,7 +15,7 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import WORKLOADS
-from chaosctl.runner.catalogue import catalogue, load_workload
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.support.errors import BadInput
 from tests.conftest import fails_given_time
@@ -163,7 +163,7 @@ def test_invalid_options_are_rejected(words, message):
 def test_without_disables_an_operation(workload, operation):
     def sent_operations(*words):
         experiment = load_experiment("-w", workload, *words)
-        clients = make_plan(experiment, 1, None, load_workload).workload
+        clients = make_plan(experiment, 1).workload
         random = Random(1)
         operations = set()
         for _ in range(200):

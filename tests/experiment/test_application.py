@@ -14,8 +14,8 @@ from chaosctl.experiment.application import SERVER_PORTS
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.plan import select_checks
 from chaosctl.runner.planning import load_plan
+from chaosctl.runner.subjects import subject_of
 from chaosctl.services.adapter.servers import SERVERS
 from chaosctl.support.errors import BadInput
 
@@ -73,7 +73,7 @@ def test_operations_decide_the_checks_in_both_forms_of_a_service(table, operatio
     """
     experiment = load(text, catalogue())
 
-    assert check in select_checks(experiment, None)
+    assert check in subject_of(experiment).check_names
     assert len(experiment.system.node_names()) == 2
     assert load(dump(experiment), catalogue()) == experiment
 

@@ -89,7 +89,7 @@ def _text_with_bug(experiment: str, bug: PlantedBug) -> str:
 
 def _seed_of(text: str) -> int:
     """Return the seed that `explore` uses for this experiment."""
-    experiment, _, _ = parse_once(text)
+    experiment, _ = parse_once(text)
     return experiment.seed or 0
 
 

@@ -67,7 +67,7 @@ def test_every_variant_and_mutant_of_the_transactions_has_a_row():
 
 @pytest.mark.parametrize("experiment", EXPLORE_EXPERIMENTS)
 def test_delayed_messages_arrive_before_the_run_ends(experiment):
-    loaded, _, timing = parse_once(text_of(experiment))
+    loaded, timing = parse_once(text_of(experiment))
     assert timing.late < loaded.duration - FIRST_OPERATION_S
 
 

@@ -76,7 +76,7 @@ def steps_by_line_of_analysis(simulate, pattern: str, seconds: int) -> Counter[t
     previous_tracer = sys.gettrace()
     sys.settrace(count_line)
     try:
-        judge(recording, run.plan.experiment.expect, run.plan.check_names, measure_all(recording))
+        judge(recording, run.plan.experiment.expect, run.plan.subject.check_names, measure_all(recording))
     finally:
         sys.settrace(previous_tracer)
     return steps

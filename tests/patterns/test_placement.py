@@ -32,4 +32,4 @@ def test_unusable_placement_is_rejected(experiment, change, why):
 
 def test_role_is_placed_with_the_role_it_depends_on():
     plan = plan_of(text_of("raft-election/no-fault"), overrides=['system.roles.voter=["n1", "n2", "n3"]'])
-    assert list(plan.placement["executor"]) == ["n1", "n2", "n3"]
+    assert list(plan.subject.placement["executor"]) == ["n1", "n2", "n3"]

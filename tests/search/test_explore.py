@@ -20,10 +20,11 @@ from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.reports.searches import explore_text
 from chaosctl.reports.symbols import ASCII
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search.explore import Counterexample, Exploration, ExploreOptions, as_document, explore, write_files
 from chaosctl.search.pool import JobFailure, Pool
-from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, ScheduleResult, plan_of, try_schedule
+from chaosctl.search.schedules import FaultSite, PlacedFault, ScheduleJob, ScheduleResult, try_schedule
 from chaosctl.support.errors import ExitCode
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed
@@ -147,7 +148,7 @@ def test_counterexample_reproduces(tmp_path: Path) -> None:
     for counterexample in exploration.counterexamples:
         assert len(counterexample.schedule) == 1
     experiment = load_file(path, catalogue())
-    _, verdict = judge_in_simulation(plan_of(experiment, experiment.seed or 0, TWO_PHASE_COMMIT), messages_wanted=False)
+    _, verdict = judge_in_simulation(make_plan(experiment, experiment.seed or 0), messages_wanted=False)
     assert tuple(name for name, check in verdict.checks.items() if check.result == "fail") == shortest.violated
     assert verdict.why == shortest.why
 

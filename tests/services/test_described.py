@@ -80,7 +80,7 @@ def test_a_real_system_ends_as_published(run_file, name):
     run = run_file(library.find_experiment(name))
     assert run.as_expected, run.why
     report = CliRunner().invoke(app, ["report", str(run.finished.folder)]).stdout
-    assert f"{name.partition('/')[0]} {run.finished.plan.system_class.version()}" in report
+    assert f"{name.partition('/')[0]} {run.finished.plan.subject.system_class.version()}" in report
 
 
 @pytest.mark.processes

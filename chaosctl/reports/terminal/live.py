@@ -136,14 +136,14 @@ class _Screen:
 
     def _role_lines(self) -> list[Text]:
         """Return the line of roles, or none if all nodes have the same."""
-        placement = self._conductor.plan.placement
+        placement = self._conductor.plan.subject.placement
         distinct_host_sets = {frozenset(hosts) for hosts in placement.values()}
         if len(distinct_host_sets) < 2:
             return []
         return [_line("roles", ", ".join(f"{role} {' '.join(hosts)}" for role, hosts in placement.items()))]
 
     def _links_line(self) -> Text:
-        nodes = self._conductor.plan.nodes
+        nodes = self._conductor.plan.subject.nodes
         description = links_text(nodes, self._conductor.router.network.cut_links(nodes))
         return _line("links", description or "none blocked", style="red" if description else "dim")
 

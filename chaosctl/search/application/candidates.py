@@ -130,7 +130,7 @@ def _delay_s(site: Site, program: str, plan: Plan) -> float:
     and another replica may take the same job. The delay is `plan.settle_s`, the time that a run allows for late work.
     """
     serves_clients = bool(plan.experiment.system.all_services()[program].operations)
-    is_replicated_worker = len(plan.placement[program]) > 1 and not serves_clients
+    is_replicated_worker = len(plan.subject.placement[program]) > 1 and not serves_clients
     if is_replicated_worker and site.message.source == program:
         return max(plan.settle_s, MIN_DELAY_S)
     return MIN_DELAY_S

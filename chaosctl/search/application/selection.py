@@ -52,7 +52,7 @@ class FaultSelection:
 
         covered_services = _services_of(covered_kinds)
         self.missed_services = sorted(always_active_services - covered_services)
-        if uncovered := [service for service in runner.plan.placement if service not in covered_services]:
+        if uncovered := [service for service in runner.plan.subject.placement if service not in covered_services]:
             self.untested_notes.append(f"Services in which no request could be followed: {', '.join(uncovered)}.")
 
     async def _sample_each_outcome(self, runner: Trials, operation: str) -> list[list[Sample]]:

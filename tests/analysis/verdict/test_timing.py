@@ -57,7 +57,7 @@ def simulate_text(text, *overrides):
 
 def judge_again(plan, recording):
     """Return the verdict of the plan's checks on a changed recording."""
-    return judge(recording, plan.experiment.expect, plan.check_names, RunMetrics())
+    return judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())
 
 
 def with_info(recording, **changes):

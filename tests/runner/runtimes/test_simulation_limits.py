@@ -21,7 +21,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
 from chaosctl.patterns.consensus.paxos import Acceptor, Prepare
-from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes import virtual_clock, watchdog
@@ -86,7 +86,7 @@ def make_pattern(role: type[Role]) -> Pattern:
 
 
 def make_paxos_plan() -> Plan:
-    return make_plan(load_file(EXPERIMENT, catalogue()), ANY_SEED, load_pattern("paxos"), load_workload)
+    return make_plan(load_file(EXPERIMENT, catalogue()), ANY_SEED)
 
 
 def test_endless_zero_sleeps_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,9 +14,8 @@ import pytest
 
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.load import load_file
-from chaosctl.node.node import Node
 from chaosctl.runner.assembly import assemble
-from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import conduct
 from chaosctl.runner.runtimes import watchdog
@@ -45,13 +44,13 @@ def digest(name: str, seed: int) -> str:
     """Run an experiment of the library, and return the hash of its recording."""
     experiment = load_file(LIBRARY[name], catalogue())
     assert experiment.system.pattern is not None
-    plan = make_plan(experiment, seed, load_pattern(experiment.system.pattern), load_workload)
+    plan = make_plan(experiment, seed)
     recorder = HashingRecorder()
 
     async def main(simulation: Simulation) -> None:
         await conduct(assemble(plan, simulation, recorder))
 
-    run_simulated(seed, main, lambda launch, host: Node(host, plan.pattern, launch.settings))
+    run_simulated(seed, main, plan.subject.simulate_node)
     assert recorder.rows > 20, f"{name}: nothing to compare"
     return recorder.hash.hexdigest()
 

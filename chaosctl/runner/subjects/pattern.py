@@ -1,0 +1,134 @@
+"""A pattern as the subject. It declares its times, checks and roles, so chaosctl has to assume none of them."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import asdict, replace
+
+from chaosctl.analysis.history.recording import RunInfo
+from chaosctl.experiment.model import Experiment
+from chaosctl.faults.targets import target_names
+from chaosctl.node import vocabulary
+from chaosctl.node.event import Event
+from chaosctl.node.messages import Message
+from chaosctl.node.node import Node
+from chaosctl.node.pattern import load_pattern, server_of
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.servers import ServerState, create_servers
+from chaosctl.runner.subjects.subject import Subject, TimeLimit
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.backends.launch import load_server
+from chaosctl.services.linux.small_disk import enter_mount_namespace
+from chaosctl.support.errors import MissingRequirement
+from chaosctl.support.units import to_ns
+from chaosctl.support.user_code import is_user_file
+
+if TYPE_CHECKING:
+    from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+
+RECOVERY_MARGIN = 3
+"""The default `recovery_timeout` is this multiple of the pattern's recovery time."""
+
+
+class PatternSubject(Subject):
+    """`system.pattern`: built in, or a file of the user."""
+
+    def __init__(self, experiment: Experiment) -> None:
+        system = experiment.system
+        self._name = system.pattern or ""
+        self.pattern = pattern = load_pattern(self._name)
+        super().__init__(experiment, pattern)
+
+        self._recovery_s = pattern.grace + self.timeouts.extra_recovery_s
+        self.default_workload = next(iter(pattern.workloads), "")
+        self.default_grace_s = self._recovery_s or Subject.default_grace_s
+        self.default_recovery_timeout_s = RECOVERY_MARGIN * self._recovery_s
+        self.leader_events = pattern.leader_event, pattern.stepped_down_event
+        self.rare_events = pattern.sometimes
+
+        self.databases = pattern.servers(system.options, self.placement)
+        """The kind of real database server of each node that has one."""
+        self.broker_sync = pattern.broker(system.options)
+        """The sync policy of the real message broker, or None without one."""
+        self.server_kinds = sorted({*self.databases.values(), *(["redis"] if self.broker_sync else [])})
+        self.can_run_slower = not self.server_kinds
+
+    # Defaults.
+
+    def _inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
+        options = self.pattern.options(**self.experiment.system.options)
+        return {name: getattr(options, name) for name in workload_class.Options.inherited_from_pattern}
+
+    def default_settle_s(self, workload: Workload) -> float:
+        """Return how long the pattern needs to finish its background work; 0 if it has none."""
+        settle_s = self.pattern.settle
+        if settle_s is None and is_user_file(self._name):
+            # The user's own pattern does not say how long it needs. It may replicate in the background, and then its
+            # last writes would look lost without a wait. So we take the longer of the two times that we know.
+            settle_s = max(self.pattern.grace, workload.settle)
+        return settle_s + self.timeouts.extra_recovery_s if settle_s else 0.0
+
+    def _with_own_checks(self, names: list[str]) -> list[str]:
+        return [*self.pattern.checks, "durable-answers", "progress", *names]
+
+    # What it needs from the machine.
+
+    def _servers_with_disk_faults(self) -> frozenset[str]:
+        disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
+        targets = {name for fault in disk_faults for name in target_names(fault.target)}
+        return frozenset(server_of(node) for node in self.databases) & targets
+
+    def node_timeouts(self) -> list[TimeLimit]:
+        if self.server_kinds:
+            return super().node_timeouts()
+        lengths = self.timeouts.seconds_by_option
+        return [TimeLimit(length, f"system.options.{name}") for name, length in lengths.items() if length > 0]
+
+    def why_not_simulated(self, file: Path) -> str:
+        if not self.server_kinds:
+            return ""
+        option = "backend" if self.databases else "broker"
+        return (
+            f"system.options.{option}: {' and '.join(self.server_kinds)} cannot be simulated. "
+            'Use `chaosctl run` without --simulate, and set runtimes = ["processes"] and why in [expect].'
+        )
+
+    def simulate_node(self, launch: Launch, host: "SimulatedHost") -> Node:
+        return Node(host, self.pattern, launch.settings)
+
+    def check_machine(self) -> None:
+        not_run = f"{self.experiment.name}: unknown, not run"
+        for kind in self.server_kinds:
+            if install_command := load_server(kind).install_command():
+                raise MissingRequirement(f"{not_run}: {kind} is not installed. Run: {install_command}")
+        # A disk that a fault can fill is a file system of its own, which must be mounted.
+        if self._servers_with_disk_faults() and (why_not := enter_mount_namespace()):
+            raise MissingRequirement(f"{not_run}: {why_not}")
+
+    def backend_servers(self, run_folder: Path) -> list[ServerState]:
+        return create_servers(self.databases, self.broker_sync, self._servers_with_disk_faults(), run_folder)
+
+    # What it tells the recording.
+
+    def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
+        pattern = self.pattern
+        options = pattern.options(**self.timeouts.node_options)
+        roles = tuple(pattern.role_classes(self.experiment.system.broken).values())
+        members = self.placement[pattern.quorum_role] if pattern.quorum_role else self.nodes
+        election_quorum, quorum = options.quorums(pattern.quorum(len(members))) if pattern.quorum else (None, None)
+        return replace(
+            info,
+            pattern=self._name,
+            options=asdict(options),
+            members=members,
+            quorum=quorum,
+            election_quorum=election_quorum,
+            election_messages=pattern.election_messages,
+            message_captions=vocabulary.captions(roles, Message),
+            event_captions=vocabulary.captions(roles, Event),
+            periodic_messages=vocabulary.periodic_types(roles),
+            states=dict(pattern.states),
+            lingers=options.minority_serving_s(),
+            settle_needed_ns=to_ns(self.default_settle_s(workload)),
+            recovery=self._recovery_s,
+        )

@@ -1,0 +1,113 @@
+"""The interface between the runner and what an experiment tests.
+
+Compare Jepsen's `db` protocol. The defaults suit a program of which chaosctl knows nothing, so a kind of subject
+overrides only what it knows better.
+"""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from chaosctl.analysis.history.recording import RunInfo
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.placement import find_serving_nodes, place_roles
+from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.node.pattern import Pattern
+from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.servers import ServerState
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.servers.system import DEFAULT_FAILURE_TIMEOUT_S
+
+if TYPE_CHECKING:
+    from chaosctl.node.node import Node
+    from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+
+
+class TimeLimit(NamedTuple):
+    """A time that delays must stay below, and its key in the experiment file ("" if chaosctl assumes the time)."""
+
+    seconds: float
+    key: str
+
+
+class Subject:
+    """What is known about the tested system before it runs. It has no state, so several plans can share it."""
+
+    default_workload = ""
+    """The workload of a file that names none."""
+    default_grace_s = 2.0
+    default_recovery_timeout_s = 30.0
+
+    leader_events: tuple[str | None, str | None] = (None, None)
+    """The names of the events that start and end a leader's term. Both are None if leaders are unknown."""
+    rare_events: tuple[str, ...] = ()
+    """Events that some run of a sweep should show, or else it has missed a path of the code."""
+
+    can_run_slower = False
+    """Whether slow motion is possible. External programs always keep real time."""
+
+    def __init__(self, experiment: Experiment, pattern: Pattern | None = None) -> None:
+        self.experiment = experiment
+        self.nodes = tuple(experiment.system.node_names())
+        self.placement = place_roles(experiment, pattern)
+        self.serving_nodes = find_serving_nodes(experiment, pattern)
+        """The nodes that clients talk to."""
+        self.timeouts = Timeouts(experiment, pattern)
+
+    # Defaults.
+
+    @property
+    def workload_kind(self) -> str:
+        return self.experiment.workload.kind or self.default_workload
+
+    def make_workload(self, workload_class: type[Workload]) -> Workload:
+        """Return a new workload with the options of the file."""
+        options = self._inherited_options(workload_class) | self.experiment.workload.options
+        return workload_class(workload_class.Options(**options), self.serving_nodes, self.placement)
+
+    def _inherited_options(self, workload_class: type[Workload]) -> dict[str, Any]:
+        """Return the options that a workload takes from the subject, such as the number of accounts."""
+        return {}
+
+    def default_settle_s(self, workload: Workload) -> float:
+        return workload.settle
+
+    @property
+    def check_names(self) -> tuple[str, ...]:
+        """The checks of a run without duplicates: those that the file names, and those that it gets anyway."""
+        expect = self.experiment.expect
+        return tuple(dict.fromkeys(self._with_own_checks([*expect.checks, *expect.violates])))
+
+    def _with_own_checks(self, names: list[str]) -> list[str]:
+        """Add the checks that need no mention. A file that expects nothing gets none."""
+        return [*names, "answers", "progress"] if names or self.experiment.expect.thresholds else []
+
+    # What it needs from the machine.
+
+    def node_timeouts(self) -> list[TimeLimit]:
+        """Return the timeouts of the nodes. If the file does not show them, assume a typical one."""
+        return [TimeLimit(DEFAULT_FAILURE_TIMEOUT_S, "")]
+
+    def why_not_simulated(self, file: Path) -> str:
+        """Return an error message that begins with a key of the experiment `file`, or "" if it can be simulated."""
+        return "system: only a pattern can be simulated. Use `chaosctl run` without --simulate."
+
+    def simulate_node(self, launch: Launch, host: "SimulatedHost") -> "Node":
+        """Return a node that runs inside this process. Called only if `why_not_simulated` has no objection."""
+        raise NotImplementedError
+
+    def check_machine(self) -> None:
+        """Raise MissingRequirement if this machine lacks a server or a permission."""
+
+    def backend_servers(self, run_folder: Path) -> list[ServerState]:
+        """Return the servers that run beside the nodes, without starting them."""
+        return []
+
+    # What it tells the recording.
+
+    def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
+        """Return the facts of a run with those added that only this kind of subject knows."""
+        return info
+
+    def versions(self) -> dict[str, str]:
+        """Return the versions of installed programs that are tested, for run.json."""
+        return {}
