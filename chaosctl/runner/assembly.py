@@ -13,32 +13,32 @@ from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.faults.network.network import Network
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import LazyRandom, random_stream
-from chaosctl.runner.application import Application
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.commands import Commands
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.queries import Queries
+from chaosctl.runner.cluster.commands import Commands
+from chaosctl.runner.cluster.launch import make_launch_config
+from chaosctl.runner.cluster.listener import NodeListener
+from chaosctl.runner.cluster.maelstrom_services import create_services
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.cluster.router import Router
+from chaosctl.runner.cluster.servers import Servers
+from chaosctl.runner.cluster.system_control import SystemControl
 from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.drivers.steps import Steps
+from chaosctl.runner.drivers.trial_client import TrialClient
+from chaosctl.runner.drivers.trials import Trials
 from chaosctl.runner.health import Health
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.lateness import Lateness
-from chaosctl.runner.launch import make_launch_config
-from chaosctl.runner.listener import NodeListener
-from chaosctl.runner.maelstrom_services import create_services
-from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.preflight import Preflight
-from chaosctl.runner.queries import Queries
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.recording.lateness import Lateness
+from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.runner.router import Router
-from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.runtimes.runtime import Runtime
-from chaosctl.runner.script import Script
-from chaosctl.runner.servers import Servers
-from chaosctl.runner.steps import Steps
-from chaosctl.runner.system_control import SystemControl
-from chaosctl.runner.trial_client import TrialClient
-from chaosctl.runner.trials import Trials
+from chaosctl.runner.subjects.preflight import Preflight
 from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.script import Script
 
 
 def assemble(
@@ -82,7 +82,7 @@ def _make_system(
     has_adapters = plan.experiment.system.has_services
     router = Router(runtime, network, members, journal, maelstrom_services, has_adapters=has_adapters)
     if plan.experiment.is_application:
-        from chaosctl.runner.traffic import Traffic  # noqa: PLC0415 - only applications need the decoders.
+        from chaosctl.runner.application.traffic import Traffic  # noqa: PLC0415 - only applications need the decoders.
 
         router.traffic = Traffic(plan.experiment.system, journal, router.new_message_id)
     return SystemControl(plan, RunClock(runtime, journal), members, servers, router, Commands(journal))

@@ -20,23 +20,23 @@ from dataclasses import dataclass
 
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
-from chaosctl.runner.application import Application
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.commands import Commands
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.lateness import Lateness
-from chaosctl.runner.listener import NodeListener
-from chaosctl.runner.members import Members
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.cluster.commands import Commands
+from chaosctl.runner.cluster.listener import NodeListener
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.cluster.router import Router
+from chaosctl.runner.cluster.servers import Servers
+from chaosctl.runner.drivers.steps import Steps
+from chaosctl.runner.drivers.trials import Search, Trials
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.preflight import Preflight
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.runner.router import Router
-from chaosctl.runner.script import Script
-from chaosctl.runner.servers import Servers
-from chaosctl.runner.steps import Steps
-from chaosctl.runner.trials import Search, Trials
+from chaosctl.runner.subjects.preflight import Preflight
 from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.script import Script
 from chaosctl.support import progress
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns

@@ -17,11 +17,11 @@ from chaosctl.runner.assembly import assemble
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.event_limit import max_events_per_s
 from chaosctl.runner.interrupts import Interrupts
-from chaosctl.runner.journal import record_limit
-from chaosctl.runner.machine import connect_service, mount_disks
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.journal import record_limit
+from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
-from chaosctl.runner.run_folder import RunFolder
+from chaosctl.runner.subjects.machine import connect_service, mount_disks
 from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
 

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 
 from chaosctl.analysis.history.event_types.runner import NotRecovered, RecoveredLate
 from chaosctl.analysis.history.records import UnservedOperation
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.members import Members
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MIN_REPORTED_WAIT_NS = NS_PER_S

@@ -19,11 +19,11 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.drivers.trials import Search, Trials
 from chaosctl.runner.hosting import host_on_processes, host_recorded_simulation, host_simulation_in_memory
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
-from chaosctl.runner.run_folder import RunFolder
-from chaosctl.runner.trials import Search, Trials
 from chaosctl.support.errors import require_linux
 
 Watcher = Callable[[Conductor], Awaitable[None]]

@@ -18,7 +18,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.service import INTERFACES
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.trust import untrusted_files
+from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.services.servers.system import System
 from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import UserCode, is_user_file

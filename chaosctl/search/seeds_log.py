@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
-from chaosctl.runner.source import source_digest
+from chaosctl.runner.recording.source import source_digest
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.support.error_messages import cannot_write
 

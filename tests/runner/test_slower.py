@@ -10,8 +10,8 @@ import trio
 
 from chaosctl.cli import running
 from chaosctl.runner import slow_motion
-from chaosctl.runner.lateness import Lateness
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
+from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes import cpu_probe
 from chaosctl.runner.runtimes.delays import MachineDelay

@@ -13,8 +13,8 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import load_pattern, server_of
+from chaosctl.runner.cluster.servers import ServerState, create_servers
 from chaosctl.runner.runtimes.runtime import Launch
-from chaosctl.runner.servers import ServerState, create_servers
 from chaosctl.runner.subjects.subject import Subject, TimeLimit
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.backends.launch import load_server

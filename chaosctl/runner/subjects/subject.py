@@ -12,8 +12,8 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import find_serving_nodes, place_roles
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.node.pattern import Pattern
+from chaosctl.runner.cluster.servers import ServerState
 from chaosctl.runner.runtimes.runtime import Launch
-from chaosctl.runner.servers import ServerState
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.servers.system import DEFAULT_FAILURE_TIMEOUT_S
 

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.trials import TrialEnded, symptom_of
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.trial_file import trial_file
-from chaosctl.runner.application import contracts_of
+from chaosctl.runner.application.application import contracts_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult

@@ -23,7 +23,7 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.load import load
 from chaosctl.experiment.trial_file import trial_file
-from chaosctl.runner.application import contracts_of
+from chaosctl.runner.application.application import contracts_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult

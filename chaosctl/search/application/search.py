@@ -16,7 +16,7 @@ from typing import NamedTuple, Protocol
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.effects import Contract, Trace
 from chaosctl.analysis.history.trials import Symptom, TrialRecord, symptom_of
-from chaosctl.runner.trials import Trials
+from chaosctl.runner.drivers.trials import Trials
 from chaosctl.search.application.candidates import Candidate
 from chaosctl.search.application.selection import FaultSelection
 from chaosctl.search.explore import ExploreOptions

@@ -5,8 +5,8 @@ The runner has sent each operation a few times without a fault, and has kept the
 samples have gets no fault, and the report says so.
 """
 
-from chaosctl.runner.trial_client import MessageKind, TrialClient
-from chaosctl.runner.trials import MAX_OUTCOME_ATTEMPTS, SAMPLE_COUNT, Sample, Trials
+from chaosctl.runner.drivers.trial_client import MessageKind, TrialClient
+from chaosctl.runner.drivers.trials import MAX_OUTCOME_ATTEMPTS, SAMPLE_COUNT, Sample, Trials
 from chaosctl.search.application.candidates import Candidate, list_candidates
 from chaosctl.search.application.sites import Site, find_sites
 

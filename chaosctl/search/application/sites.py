@@ -17,8 +17,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.trial_client import MessageKind, TrialClient
-from chaosctl.runner.trials import Sample
+from chaosctl.runner.drivers.trial_client import MessageKind, TrialClient
+from chaosctl.runner.drivers.trials import Sample
 
 
 class Site(NamedTuple):

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.runner.maelstrom_services import KEPT_STATES, create_services
+from chaosctl.runner.cluster.maelstrom_services import KEPT_STATES, create_services
 
 
 @pytest.fixture

@@ -16,10 +16,10 @@ from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.points import EVERY_POINT
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.lateness import Lateness
-from chaosctl.runner.members import Members
-from chaosctl.runner.script import Script
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.recording.lateness import Lateness
+from chaosctl.runner.workloads.script import Script
 
 MAX_QUOTED_BYTES = 200
 """How much of a malformed report is recorded."""

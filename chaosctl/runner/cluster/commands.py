@@ -11,9 +11,11 @@ import sys
 from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import CommandFailed
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.recording.journal import Journal
 
-CHILD_PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._command_process import main; main()"
+CHILD_PROGRAM = (
+    "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner.cluster._command_process import main; main()"
+)
 """Starts the child with the runner's import path. With `python -m`, a module in the user's folder could shadow ours."""
 
 MAX_OVERHEAD_S = 5.0

@@ -33,11 +33,11 @@ from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.faults import POWER_CUT
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.application import Application
-from chaosctl.runner.clock import POLL_NS, RunClock
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.members import Members
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.clock import POLL_NS, RunClock
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
 from chaosctl.runner.workloads.clients import Clients

@@ -29,12 +29,12 @@ from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.application import Application, contracts_of
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.application.application import Application, contracts_of
+from chaosctl.runner.drivers.trial_client import TrialClient
+from chaosctl.runner.drivers.trial_recovery import TrialRecovery
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.trial_client import TrialClient
-from chaosctl.runner.trial_recovery import TrialRecovery
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, to_ns

@@ -27,11 +27,11 @@ from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.records import Operation, UnservedOperation
 from chaosctl.experiment.model import Experiment
 from chaosctl.node.messages import ErrorCode, error_name
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.final_wait import FinalWait
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.application.final_wait import FinalWait
+from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.queries import Queries
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.delays import Stall
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation

@@ -17,10 +17,10 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.records import Operation
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.runner.application import Application
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.members import Members
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.workloads.clients import BACKOFF_NS, Clients
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.support.units import NS_PER_MS, NS_PER_S

@@ -36,7 +36,7 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET, Delivery, Network
 from chaosctl.node.messages import RUNNER
-from chaosctl.runner.envelope import (
+from chaosctl.runner.cluster.envelope import (
     ENVELOPE_TEMPLATE,
     MAX_JSON_DEPTH,
     Envelope,
@@ -47,14 +47,14 @@ from chaosctl.runner.envelope import (
     encode,
     is_too_deep,
 )
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.maelstrom_services import Service
-from chaosctl.runner.members import INIT_CLIENT, Members
+from chaosctl.runner.cluster.maelstrom_services import Service
+from chaosctl.runner.cluster.members import INIT_CLIENT, Members
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import OutputProblem, Runtime
 from chaosctl.runner.workloads.clients import Clients
 
 if TYPE_CHECKING:
-    from chaosctl.runner.traffic import Traffic
+    from chaosctl.runner.application.traffic import Traffic
 
 DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-asked", "malformed"]
 """Why a message that crossed the network was not delivered, as written in the message log."""

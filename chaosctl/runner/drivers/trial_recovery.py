@@ -15,10 +15,10 @@ from chaosctl.analysis.history.event_types.runner import NotRecovered
 from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.drivers.trial_client import TrialClient
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.trial_client import TrialClient
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.runner.workloads.workload import Invocation
 

@@ -20,7 +20,7 @@ from chaosctl.experiment.model import SystemTable, is_client
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.frame import Frame
 from chaosctl.services.traffic.ids import FollowedIds

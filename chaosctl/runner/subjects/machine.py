@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from chaosctl.experiment.service import transport_of
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.run_folder import RunFolder
+from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.subjects.services import ServicesSubject
 from chaosctl.services.linux.power_cut import mount_power_cut_disks
 from chaosctl.services.linux.small_disk import enter_mount_namespace

@@ -25,9 +25,9 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.service import transport_of
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.source import source_digest
+from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
-from chaosctl.runner.source import source_digest
-from chaosctl.runner.trust import trust
 from chaosctl.support.error_messages import cannot_write, converting_errors
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.text import printable

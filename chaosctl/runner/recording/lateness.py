@@ -11,8 +11,8 @@ The first two also say which *slowdown* would have helped: the factor by which t
 """
 
 from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
-from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.cpu_probe import slowdown_for
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
 from chaosctl.runner.runtimes.runtime import Runtime

@@ -6,12 +6,12 @@ module passes each call on to the part of the runner that owns the target.
 
 from chaosctl.node.messages import Disk, Message
 from chaosctl.node.seeds import random_stream
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.commands import Commands
-from chaosctl.runner.members import Members
+from chaosctl.runner.cluster.commands import Commands
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.cluster.router import Router
+from chaosctl.runner.cluster.servers import Servers
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.router import Router
-from chaosctl.runner.servers import Servers
+from chaosctl.runner.recording.clock import RunClock
 
 
 class SystemControl:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import Runtime, Timer
 from chaosctl.support.units import NS_PER_MS
 

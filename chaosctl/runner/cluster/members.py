@@ -25,10 +25,10 @@ from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.event import TERMINATED
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
-from chaosctl.runner.journal import Journal
-from chaosctl.runner.launch import LaunchConfig
-from chaosctl.runner.leaders import Leaders
-from chaosctl.runner.node_stderr import NodeStderr
+from chaosctl.runner.cluster.launch import LaunchConfig
+from chaosctl.runner.cluster.leaders import Leaders
+from chaosctl.runner.cluster.node_stderr import NodeStderr
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, Runtime
 from chaosctl.services.linux.power_cut import cut_power
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError

@@ -22,7 +22,7 @@ from chaosctl.analysis.history.event_types.runner import ServerExited, ServerKil
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
-from chaosctl.runner.journal import Journal
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import Launch, Runtime
 from chaosctl.services.backends.launch import create_server, is_serving
 from chaosctl.services.backends.redis_server import DURABILITY_PROMISES

@@ -16,9 +16,9 @@ import msgspec
 from chaosctl.analysis.history.effects import Reading
 from chaosctl.experiment.application import services_for
 from chaosctl.experiment.model import QueryTable
-from chaosctl.runner.clock import RunClock
-from chaosctl.runner.members import Members
+from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recording.clock import RunClock
 from chaosctl.services.adapter.query import MAX_QUERY_S, QueryRequest, QueryResult
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import to_ns
