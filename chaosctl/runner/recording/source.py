@@ -5,7 +5,7 @@ from glob import glob
 from hashlib import blake2b
 from pathlib import Path
 
-PACKAGE_FOLDER = Path(__file__).resolve().parent.parent
+PACKAGE_FOLDER = Path(__file__).resolve().parents[2]
 
 
 @cache
