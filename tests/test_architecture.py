@@ -12,7 +12,7 @@ import pytest
 from chaosctl.node.calls import AnsweredEarly
 from chaosctl.node.vocabulary import event_names
 from chaosctl.node.wire import tag_of
-from chaosctl.runner.catalogue import load_pattern
+from chaosctl.patterns import load_pattern
 from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
 
 ROOT = Path(__file__).parent.parent

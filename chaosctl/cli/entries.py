@@ -18,15 +18,8 @@ from chaosctl.experiment.toml.type_hints import is_duration
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
-from chaosctl.runner.catalogue import (
-    catalogue,
-    load_check,
-    load_fault,
-    load_metric,
-    load_pattern,
-    load_workload,
-    patterns_by_group,
-)
+from chaosctl.patterns import load_pattern, patterns_by_group
+from chaosctl.runner.catalogue import catalogue, load_check, load_fault, load_metric, load_workload
 from chaosctl.services.servers.system import load_system
 
 

@@ -24,7 +24,7 @@ from chaosctl.cli.output import print_json
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.faults import FAULTS
-from chaosctl.runner.catalogue import patterns_by_group
+from chaosctl.patterns import patterns_by_group
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput

@@ -14,7 +14,8 @@ from chaosctl.experiment.starter import starter
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.schema import schema
 from chaosctl.experiment.validation.tables import NAME_SYNTAX
-from chaosctl.runner.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.patterns import load_pattern
+from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.support.error_messages import cannot_write
 from chaosctl.support.errors import BadInput
 

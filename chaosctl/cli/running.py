@@ -51,7 +51,7 @@ def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
 def _watcher(*, verbose: bool) -> Watcher:
     """Return the function that shows a run on processes while it is in progress."""
     if verbose:
-        from chaosctl.reports.terminal.node_logs import follow  # noqa: PLC0415 - only needed with --verbose.
+        from chaosctl.reports.terminal.live import follow  # noqa: PLC0415 - only needed with --verbose.
 
         return follow
     from chaosctl.reports.terminal.live import report_slow_start, watch  # noqa: PLC0415 - simulation runs without it.

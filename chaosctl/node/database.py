@@ -15,18 +15,20 @@ points.py). `LocalTransaction`, the part of a transaction that buffers writes, a
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from types import TracebackType
 from typing import Any, Protocol, Self
 
 import msgspec
+from trio.lowlevel import ParkingLot
 
-from chaosctl.node.codec import encode, value_decoder
+from chaosctl.node.host import NodeClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point, PointTracker
-from chaosctl.node.role import WriteCallback
-from chaosctl.node.row_locks import RowLocks
+from chaosctl.node.role import LockTimeout, WriteCallback
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
 from chaosctl.node.tables import Changes, Cursor, Tables
+from chaosctl.node.wire import encode, value_decoder
 
 DEFAULT_LOCK_TIMEOUT_S = 1.0
 """Used if the pattern has no `lock_timeout` option."""
@@ -322,3 +324,45 @@ class PreparedTransaction(msgspec.Struct):
     def all_writes(self) -> Writes:
         """Return the writes and the deletes together, as the transaction had buffered them."""
         return {key: bytes(raw) for key, raw in self.writes.items()} | dict.fromkeys(self.deletes)
+
+
+class RowLocks:
+    """Exclusive row locks, granted in order of arrival. `timeout` is in seconds on the node's clock.
+
+    A locked row has a queue of the tasks that wait for it, a trio `ParkingLot`. A free row has no queue. `release`
+    passes a lock straight to the first task in the queue, so a newcomer can never take it in between.
+
+    There is no deadlock detection. Of two transactions that wait for each other, one gives up after the lock timeout.
+    """
+
+    def __init__(self, clock: NodeClock, timeout: float) -> None:
+        self._clock = clock
+        self._timeout = timeout
+        self._waiters: dict[str, ParkingLot] = {}  # Has an entry for each locked row.
+
+    async def acquire(self, key: str) -> None:
+        """Lock a row. Raises LockTimeout if it does not become free in time."""
+        waiters = self._waiters.get(key)
+        if waiters is None:
+            self._waiters[key] = ParkingLot()
+            return
+        with self._clock.timeout(self._timeout):
+            await waiters.park()
+            return  # `release` has passed the lock directly to this task.
+        raise LockTimeout(f"the row {key} stayed locked for {self._timeout:g} s")
+
+    def reacquire(self, keys: Iterable[str]) -> None:
+        """Lock the rows of a prepared transaction again after a restart.
+
+        A prepared transaction keeps its locks across a crash. No other transaction has begun yet, so this never waits.
+        """
+        for key in keys:
+            assert key not in self._waiters, f"two prepared transactions hold {key}"
+            self._waiters[key] = ParkingLot()
+
+    def release(self, keys: Iterable[str]) -> None:
+        """Pass each lock to its next waiter, or free it."""
+        for key in keys:
+            woken_tasks = self._waiters[key].unpark()
+            if not woken_tasks:
+                del self._waiters[key]

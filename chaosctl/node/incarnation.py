@@ -11,13 +11,12 @@ from typing import Protocol
 
 import msgspec
 
-from chaosctl.node.database import EmbeddedDatabase
+from chaosctl.node.database import EmbeddedDatabase, RowLocks
 from chaosctl.node.host import Host, NodeClock
 from chaosctl.node.points import PointTracker
 from chaosctl.node.reporter import EventReporter, HeldEvent
 from chaosctl.node.requests import DuplicateFilter
 from chaosctl.node.role import Database, MessageBroker, Store
-from chaosctl.node.row_locks import RowLocks
 from chaosctl.node.rpcs import PendingRpcs
 from chaosctl.node.seeds import LazyRandom
 from chaosctl.node.store import NodeStore, RoleStore

@@ -120,11 +120,7 @@ class Arm(Message):
 
 
 class Terminate(Message):
-    """From the runner to an adapter: send SIGTERM to the service.
-
-    An *adapter* is the process that stands in for a node when a real service is tested. It translates these messages
-    into calls of that service.
-    """
+    """From the runner to an adapter: send SIGTERM to the service."""
 
 
 class Exit(Message):

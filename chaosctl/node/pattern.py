@@ -8,20 +8,19 @@ means. For example, an experiment may configure a slow network. chaosctl then ra
 
 A pattern may also have *broken variants*: roles with one deliberate bug each, which show that the checks find it.
 
-The module ends with `load_pattern`, and with the names of the database servers that some patterns use.
+The module ends with the names of the database servers that some patterns use.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Annotated, Any, Literal, cast
+from typing import Annotated, Any, Literal
 
 import msgspec
 
 from chaosctl.node.role import Role
 from chaosctl.support.errors import BadInput
-from chaosctl.support.registry import load, load_user_object
-from chaosctl.support.user_code import activate_file, is_user_file
+from chaosctl.support.registry import load
 
 Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 """An option in seconds; the experiment file writes it as a string with a unit ("50ms")."""
@@ -236,17 +235,6 @@ class Variants(Mapping[str, type[Role]]):
 
     def __len__(self) -> int:
         return len(self._classes)
-
-
-def load_pattern(name: str) -> Pattern:
-    """Return a built-in pattern, or the one in a file of the user. Raises BadInput if that file is invalid."""
-    if is_user_file(name):
-        activate_file(name)
-        return cast(
-            "Pattern", load_user_object(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern))
-        )
-    import_paths = load("chaosctl.patterns:PATTERNS")  # Loaded late, because the patterns import this module.
-    return cast("Pattern", load(import_paths[name]))
 
 
 def majority(members: int) -> int:

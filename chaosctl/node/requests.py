@@ -16,10 +16,9 @@ Birrell and Nelson, "Implementing Remote Procedure Calls" (1984); Ongaro, "Conse
 
 from typing import TYPE_CHECKING, TypeVar
 
-from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.messages import INDEFINITE_ERRORS, Message, Request
 from chaosctl.node.role import Store
-from chaosctl.node.wire import tag_of
+from chaosctl.node.wire import encode, tag_of, value_decoder
 
 if TYPE_CHECKING:  # Patterns import this module, and must load without trio.
     from chaosctl.node.store import NodeStore

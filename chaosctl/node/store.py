@@ -20,10 +20,10 @@ from typing import Any, Protocol
 
 from trio.lowlevel import ParkingLot
 
-from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.host import Host
 from chaosctl.node.messages import Disk
 from chaosctl.node.points import Point, PointTracker
+from chaosctl.node.wire import encode, value_decoder
 from chaosctl.support.units import to_ns
 
 DATABASE_PREFIX = "db/"

@@ -13,9 +13,22 @@ from typing import Any, Protocol, Union
 
 import msgspec
 
-from chaosctl.node.codec import encode
 from chaosctl.node.event import Event
 from chaosctl.node.messages import RUNNER, Message, Request
+
+encode = msgspec.json.Encoder(order="deterministic").encode
+"""Encodes JSON with sorted sets and dicts, so that equal values give equal bytes in every process."""
+
+
+@lru_cache(maxsize=512)  # Creating a decoder is slow.
+def value_decoder(value_type: Any) -> Callable[[bytes], Any]:
+    """Return a function that decodes JSON as `value_type`, and raises msgspec.DecodeError if it does not fit.
+
+    JSON does not say whether an array was a list, a tuple or a set, so the reader of a value names its type.
+    """
+    decoder: msgspec.json.Decoder[Any] = msgspec.json.Decoder(value_type)
+    return decoder.decode
+
 
 IDS_PER_INCARNATION = 1_000_000_000
 """After each restart a node uses a new range of msg_ids, so a late reply cannot match a request made after it."""

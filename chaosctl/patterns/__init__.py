@@ -3,6 +3,17 @@
 `PATTERNS` maps a pattern's name to its declaration, which is imported only when an experiment uses it.
 """
 
+from typing import TYPE_CHECKING, cast
+
+from chaosctl.support.registry import load, load_user_object
+from chaosctl.support.user_code import activate_file, is_user_file
+
+if TYPE_CHECKING:
+    from chaosctl.node.pattern import Pattern
+
+GROUPS = ("elections", "consensus", "transactions", "replication", "applications")
+"""The folders of this package, in the order in which `chaosctl list` shows them."""
+
 PATTERNS: dict[str, str] = {
     "single": "chaosctl.patterns.replication.single:SINGLE",
     "quorum-register": "chaosctl.patterns.replication.quorum_register:QUORUM_REGISTER",
@@ -27,3 +38,24 @@ PATTERNS: dict[str, str] = {
     "message-transaction": "chaosctl.patterns.transactions.message_transaction:MESSAGE_TRANSACTION",
     "outbox": "chaosctl.patterns.transactions.outbox:OUTBOX",
 }
+
+
+def load_pattern(name: str) -> "Pattern":
+    """Return a built-in pattern, or the one in a file of the user. Raises BadInput if that file is invalid."""
+    from chaosctl.node.pattern import Pattern  # noqa: PLC0415 - slow to import.
+
+    if not is_user_file(name):
+        return cast("Pattern", load(PATTERNS[name]))
+    activate_file(name)
+    return cast(
+        "Pattern", load_user_object(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern))
+    )
+
+
+def patterns_by_group() -> dict[str, list[str]]:
+    """Return the names of the built-in patterns, by group."""
+    groups = {group: [name for name, place in PATTERNS.items() if f".{group}." in place] for group in GROUPS}
+    # Raft's election is a pattern of its own, but stands in the file of Raft.
+    groups["consensus"].remove("raft-election")
+    groups["elections"].append("raft-election")
+    return groups

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.reports.formatting import format_rounded
-from chaosctl.reports.metric_values import overall_value
+from chaosctl.reports.summary import overall_value
 from chaosctl.support.units import NS_PER_S
 
 ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)

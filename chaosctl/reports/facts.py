@@ -25,12 +25,10 @@ from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import Outage, outages_of
-from chaosctl.reports.fault_text import fault_clause
+from chaosctl.reports.fault_text import fault_clause, message_limit, name_nodes
 from chaosctl.reports.formatting import span_text, time_text
-from chaosctl.reports.link_fault_text import message_limit
-from chaosctl.reports.metric_values import overall_value
-from chaosctl.reports.node_names import name_nodes
 from chaosctl.reports.story import run_argument
+from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import plural, printable
 
 MAX_FACTS = 20

@@ -8,14 +8,13 @@ A `FaultRow` has the nodes that a fault hit (`targets`) and its settings (`detai
 fault. A `FaultPeriod` adds when it began and ended.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import product
+from typing import Any
 
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import FaultRow
-from chaosctl.reports.formatting import time_text
-from chaosctl.reports.link_fault_text import describe_link_fault, link_phrase, message_limit
-from chaosctl.reports.node_names import name_nodes
-from chaosctl.reports.partition_text import describe_partition
+from chaosctl.reports.formatting import space_units, time_text
 from chaosctl.support.text import plural, printable
 
 MAX_LISTED_FAULTS = 3
@@ -141,3 +140,205 @@ def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
     if fault.end_ns >= run_end_ns:
         return f" from {start} to the end of the run"
     return f" from {start} to {end}"
+
+
+# Say in English what a fault does to the traffic on links: a delay, loss, duplication, reordering, limit or reset.
+#
+#     30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
+#     _messages_phrase               link_phrase              _effect_phrase
+#
+# The words come from the settings of the fault in the experiment file, which `FaultRow.details` records.
+
+
+def describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+    """Return a clause that says which messages a fault affects, and how."""
+    are = "is" if message_limit(row) == 1 else "are"
+    return f"{_messages_phrase(row)}{link_phrase(row, all_nodes, leader)} {are} {_effect_phrase(row)}"
+
+
+def message_limit(row: FaultRow) -> int | None:
+    """Return how many messages a fault is to hit, or None if it has no such limit."""
+    return _match_table(row).get("count")
+
+
+def link_phrase(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
+    """Return who sends and receives the messages of a fault: " from n1 to the leader", " between nodes"."""
+    source = _setting(row, "from")
+    dest = _setting(row, "to")
+    if isinstance(source, list) and isinstance(dest, list) and set(source) == set(dest):
+        return " between nodes" if set(source) == set(all_nodes) else f" between {name_nodes(source)}"
+    if source or dest:
+        from_phrase = f" from {_name_endpoint(source, all_nodes)}" if source else ""
+        to_phrase = f" to {_name_endpoint(dest, all_nodes)}" if dest else ""
+        return from_phrase + to_phrase
+    return f" from and to {name_nodes(row.targets, leader)}" if row.targets else ""
+
+
+def _setting(row: FaultRow, key: str) -> Any:
+    """Return a setting that may be written on the fault itself or in its `match` table."""
+    return row.details.get(key) or _match_table(row).get(key)
+
+
+def _match_table(row: FaultRow) -> dict[str, Any]:
+    return row.details.get("match") or {}
+
+
+def _messages_phrase(row: FaultRow) -> str:
+    """Return "messages", "one message" or '30 % of the "vote" messages'."""
+    message_type = _setting(row, "message")
+    noun = f"{printable(message_type)!r} message".replace("'", '"') if message_type else "message"
+
+    count = message_limit(row)
+    if count == 1:
+        messages = f"one {noun}"
+    elif count:
+        messages = f"{count} {noun}s"
+    else:
+        messages = f"{noun}s"
+
+    share = row.details.get("probability")
+    if isinstance(share, float) and share < 1:
+        return f"{share * 100:g} % of the {messages}"
+    return messages
+
+
+def _effect_phrase(row: FaultRow) -> str:
+    match row.kind:
+        case "delay":
+            delay = _delay_text(row.details)
+            return f"delayed by {space_units(delay)}" if delay else "held back"
+        case "loss":
+            return "lost"
+        case "duplicate":
+            return "delivered twice"
+        case "reorder":
+            return "reordered"
+        case _:  # "bandwidth"
+            return f"limited to {row.details.get('bytes_per_second')} bytes per second and link"
+
+
+def _delay_text(details: dict[str, Any]) -> str | None:
+    """Return a delay's amount, range or distribution, or None if messages wait for the end of the fault."""
+    match details.get("amount") or details.get("latency"):
+        case {"random": [low, high]} | {"min": low, "max": high}:
+            return f"{low} to {high}"
+        case str(fixed) | {"distribution": "constant", "mean": fixed}:
+            return str(fixed)
+        case {"mean": mean}:
+            return f"{mean} on average"
+        case {"median": median}:
+            return f"a median of {median}"
+        case {"min": low}:
+            return f"at least {low}"
+        case other:
+            return "varying times" if other else None
+
+
+def _name_endpoint(endpoint: object, all_nodes: Sequence[str]) -> str:
+    """Name a sender or receiver, which the experiment gives as a list of nodes, one node, or a role such as "leader".
+
+    A role is not replaced by a node's name, because the node that has it can change during the fault.
+    """
+    if isinstance(endpoint, list):
+        return name_nodes([str(node) for node in endpoint])
+    if endpoint == "leader":
+        return "the leader"
+    return printable(str(endpoint) if endpoint in all_nodes else f"{endpoint} nodes")
+
+
+# Say in English what a partition does, such as "isolates n2" or "separates n1, n2 from n3, n4".
+#
+# The row of a partition may have a named shape, groups of nodes, or only the blocked links (`cuts`). We describe the
+# first of these that it has. If the links are exactly those between two groups, we describe those groups.
+
+
+PARTITION_SHAPES = {
+    "star": "leaves {} as the only connection between the other nodes",
+    "bridge": "splits the nodes into two halves, and only {} reaches both",
+    "chain": "leaves only a chain of connections, with {} at one end",
+    "ring": "leaves each node connected to a different majority",
+}
+"""What a partition of each named shape does. `{}` is the node at its centre."""
+
+
+def describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | None, *, subject: str) -> str:
+    """Return a clause such as "partition isolates n2". `subject` is what the clause calls the partition."""
+    shape = str(row.details.get("shape", ""))
+    if shape in PARTITION_SHAPES:
+        centre = name_nodes(row.targets[:1])
+        return f"{subject} {PARTITION_SHAPES[shape].format(centre)}"
+
+    groups = row.groups or _two_sides(row, all_nodes)
+    if groups:
+        return f"{subject} {_split_phrase(groups, leader)}"
+
+    if shape == "one-way" and row.cuts:
+        senders = _in_node_order({source for source, _ in row.cuts}, all_nodes)
+        receivers = _in_node_order({dest for _, dest in row.cuts}, all_nodes)
+        return f"one-way {subject} blocks all messages{_direction_phrase(senders, receivers, all_nodes, leader)}"
+
+    undirected_links = {frozenset(link) for link in row.cuts}
+    return f"{subject} blocks {len(undirected_links)} links"
+
+
+def _split_phrase(groups: Sequence[Sequence[str]], leader: str | None) -> str:
+    """Return "isolates n1", "separates n1 from n2" or "splits the nodes into n1 | n2 | n3"."""
+    smallest_first = sorted(groups, key=len)
+    sides = [", ".join(name_nodes([node], leader) for node in group) for group in smallest_first]
+    if len(groups) != 2:
+        return f"splits the nodes into {' | '.join(sides)}"
+
+    smaller, larger = smallest_first
+    if len(smaller) == 1 and len(larger) > 1:
+        return f"isolates {sides[0]}"
+    return f"separates {sides[0]} from {sides[1]}"
+
+
+def _two_sides(row: FaultRow, all_nodes: Sequence[str]) -> list[list[str]]:
+    """Return two groups if the blocked links are exactly those between them, or else an empty list.
+
+    The links n1-n2 and n1-n3, each in both directions, give [n1] and [n2, n3]. A node in neither group may reach both.
+    """
+    blocked = {(source, dest) for source, dest in row.cuts}
+    if not blocked:
+        return []
+    # Guess the groups from one node: `left` cannot reach that node, and `right` is all that `left` cannot reach.
+    # Any node would do. `max` only makes the choice repeatable. The last line tests the guess.
+    _, any_node = max(blocked)
+    left = _in_node_order({source for source, dest in blocked if dest == any_node}, all_nodes)
+    right = _in_node_order({dest for source, dest in blocked if source in left}, all_nodes)
+    crossing = {*product(left, right), *product(right, left)}
+    return [left, right] if blocked == crossing else []
+
+
+def _direction_phrase(
+    senders: Sequence[str], receivers: Sequence[str], all_nodes: Sequence[str], leader: str | None
+) -> str:
+    """Return " from n1 to n2". An end that consists of all other nodes is omitted."""
+    involves_all = set(all_nodes) <= {*senders, *receivers}
+    is_from_all_others = involves_all and len(receivers) == 1
+    is_to_all_others = involves_all and len(senders) == 1
+    source = "" if is_from_all_others else f" from {name_nodes(senders, leader)}"
+    dest = "" if is_to_all_others else f" to {name_nodes(receivers, leader)}"
+    return source + dest
+
+
+def _in_node_order(unsorted: Iterable[str], all_nodes: Sequence[str]) -> list[str]:
+    """Sort names in the order of `all_nodes`, with other names last."""
+    positions = {node: position for position, node in enumerate(all_nodes)}
+    return sorted(unsorted, key=lambda name: (positions.get(name, len(positions)), name))
+
+
+# Name nodes in a sentence. A long list is only counted, and the leader is marked.
+
+
+MAX_NAMES = 5
+"""A sentence counts the nodes if there are more than this."""
+
+
+def name_nodes(nodes: Sequence[str], leader: str | None = None) -> str:
+    """Return nodes as a sentence names them: "n2 (leader)", "n1 and n2", "n1, n2, n3", "7 nodes"."""
+    if len(nodes) > MAX_NAMES:
+        return f"{len(nodes)} nodes"
+    names = [f"{node} (leader)" if node == leader else node for node in nodes]
+    return printable(" and ".join(names) if len(names) == 2 else ", ".join(names))

@@ -9,7 +9,7 @@ lines may follow it: operations that were never sent or had to wait for the end 
 spread. Then come the metrics that have a threshold, those that the experiment file lists in `highlight`, and the
 latency if it rose.
 
-A threshold is a limit that the experiment file sets on a metric. It covers the whole run unless it has a scope. A scope
+A threshold covers the whole run unless it has a scope. A scope
 is a phase (before, during or after the faults), a side of a partition, or one kind of operation.
 """
 
@@ -31,7 +31,7 @@ from chaosctl.reports.formatting import (
     join_nonempty,
     time_text,
 )
-from chaosctl.reports.metric_values import outage_name, overall_value, unit_of
+from chaosctl.reports.summary import outage_name, overall_value, unit_of
 from chaosctl.support.text import printable
 
 MAX_METRICS = 4

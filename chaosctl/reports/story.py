@@ -24,8 +24,8 @@ from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty
 from chaosctl.reports.highlights import Highlight, highlights_of
-from chaosctl.reports.metric_values import unit_of
 from chaosctl.reports.steps import HEADINGS, StepRow, step_rows, untested_notes
+from chaosctl.reports.summary import unit_of
 from chaosctl.support.text import plural, printable, shell_argument
 
 MAX_REASONS = 3

@@ -10,8 +10,7 @@ slice. A slice is the part of a metric for one side of a partition, or for one `
 value or threshold with `f` set covers only the operation of that name, and has no row. Neither has a slice that
 is 0 in every phase: a note below the table names such metrics.
 
-A threshold is a limit that the experiment file sets on a metric. All text is free of control characters, but not yet
-escaped for HTML or Markdown.
+All text is free of control characters, but not yet escaped for HTML or Markdown.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,7 +33,6 @@ from chaosctl.reports.formatting import (
     time_text,
     with_deadline,
 )
-from chaosctl.reports.metric_values import outage_name, overall_value, unit_of
 from chaosctl.support.text import printable
 
 PHASE_COLUMNS = ("before", "faults", "after", "all")
@@ -264,3 +262,32 @@ def _first_of_each_problem(run: StoredRun) -> list[str]:
             line = f"{problem.node} at {time_text(problem.time)}: {text}"
             first_occurrences.setdefault((problem.node, problem.name), line)
     return list(first_occurrences.values())
+
+
+# Looking up metrics. A run that did not finish has none, and a report must still be possible.
+
+
+def overall_value(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:
+    """Return a metric's value over all nodes and operations, or None if it has no sample.
+
+    By default it covers the whole run and all clients. `side` selects those on one side of a partition.
+    """
+    if not run.metrics:
+        return None
+    outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
+    measured = run.metrics.find(metric, phase=phase, side=side, type=outcome)
+    return None if measured is None or measured.value is None else measured
+
+
+def outage_name(value: MeasuredValue | None) -> str:
+    """Return whose outage a value of `longest-unavailability` is: "deposit, majority side". Otherwise return ""."""
+    if value is None or not {"f", "side"} <= value.extra.keys():
+        return ""
+    operation, side = value.extra["f"], value.extra["side"]
+    return printable(f"{operation}, {side} side" if side else str(operation))
+
+
+def unit_of(run: StoredRun, metric: str) -> str:
+    """Return the unit of a metric, or "" if the run did not measure it."""
+    measured = run.metrics.get(metric) if run.metrics else None
+    return measured.unit if measured is not None else ""

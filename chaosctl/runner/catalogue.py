@@ -4,7 +4,6 @@ Each package has a registry in its `__init__.py` that maps names to "module:attr
 first use, so validating a file loads only the pattern that it names. A name that ends in ".py" is not in a registry: it
 means a file of the user.
 
-A *pattern* is a protocol that is written for chaosctl, such as Raft. A *system* is a real server, such as etcd.
 `experiment/` validates files against all these names, but may not import the packages that define them. So `catalogue`
 hands it the names together with the functions that load them.
 """
@@ -17,7 +16,7 @@ from chaosctl.analysis import checks, metrics
 from chaosctl.analysis.checks import CHECKS
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.faults import FAULTS
-from chaosctl.patterns import PATTERNS
+from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
@@ -31,28 +30,6 @@ if TYPE_CHECKING:
     from chaosctl.experiment.model import Experiment, FaultTable
     from chaosctl.node.pattern import Pattern
     from chaosctl.runner.workloads.workload import Workload
-
-
-DEFAULT_GROUP = "replication"
-"""The group of every pattern that `PATTERN_GROUPS` does not name."""
-
-PATTERN_GROUPS = {
-    "elections": ("raft-election", "bully", "ring", "lease", "failure-detector"),
-    "consensus": ("paxos", "multi-paxos", "raft"),
-    "transactions": ("two-phase-commit", "tcc", "saga", "outbox", "message-transaction", "txn-store"),
-    DEFAULT_GROUP: (),
-    "applications": ("split-brain", "leader-workers", "orders"),
-}
-"""Groups of patterns, in the order in which `chaosctl list` shows them."""
-
-
-def patterns_by_group() -> dict[str, list[str]]:
-    """Return the names of all patterns, by group."""
-    group_of = {name: group for group, names in PATTERN_GROUPS.items() for name in names}
-    patterns: dict[str, list[str]] = {group: [] for group in PATTERN_GROUPS}
-    for name in PATTERNS:
-        patterns[group_of.get(name, DEFAULT_GROUP)].append(name)
-    return patterns
 
 
 @cache
@@ -84,12 +61,6 @@ def pattern_of(experiment: "Experiment") -> "Pattern | None":
     """Return the pattern of an experiment, or None if it tests a program. Also activates the user's code."""
     experiment.code.activate()  # The pattern may be a file of the user, which only this makes importable.
     return load_pattern(experiment.system.pattern) if experiment.system.pattern else None
-
-
-def load_pattern(name: str) -> "Pattern":
-    from chaosctl.node import pattern  # noqa: PLC0415 - slow to import.
-
-    return pattern.load_pattern(name)
 
 
 def load_fault(name: str) -> "type[FaultTable]":

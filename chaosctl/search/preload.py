@@ -7,7 +7,8 @@ starts quickly. All workers of a search also run the same code, even if someone 
 import sys
 from importlib import import_module
 
-from chaosctl.runner.catalogue import catalogue, load_check, load_fault, load_metric, load_pattern, load_workload
+from chaosctl.patterns import load_pattern
+from chaosctl.runner.catalogue import catalogue, load_check, load_fault, load_metric, load_workload
 
 JOB_MODULES = ("chaosctl.search.explore", "chaosctl.search.seed_job", "chaosctl.runner.runtimes.simulation")
 

@@ -101,8 +101,7 @@ def require_linux() -> None:
         )
 
 
-# A process tells the runner why it exits with one of these prefixes on its last line of stderr. The process is either
-# a node of a pattern, or an *adapter*: our program that starts a real service and passes the clients' requests to it.
+# A pattern's node or an adapter tells the runner why it exits with one of these prefixes on its last line of stderr.
 
 BUG_PREFIX = "This is a bug in chaosctl: "
 """A built-in node raised an unexpected exception."""

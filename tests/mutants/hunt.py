@@ -18,8 +18,8 @@ from typing import Literal, NamedTuple
 
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import catalogue, load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import SCHEDULES, Mutant, installed, without_broken_variant

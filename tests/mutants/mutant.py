@@ -26,8 +26,7 @@ from types import ModuleType
 
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.node.pattern import Pattern
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
 from tests.conftest import EXPERIMENTS
 
 SCHEDULES = Path(__file__).parent / "schedules"

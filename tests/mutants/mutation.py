@@ -21,8 +21,8 @@ from random import Random
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import catalogue, load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.pool import JobFailure, Pool

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from chaosctl.patterns import load_pattern
 from chaosctl.patterns.consensus.paxos import Acceptor
-from chaosctl.runner.catalogue import load_pattern
 from tests.mutants.mutant import Edit, Mutant, StaleEdit, build_mutant, installed
 
 ACCEPT_ANY_BALLOT = Edit("Acceptor.may_accept", old="return ballot >= self.promised", new="return True")

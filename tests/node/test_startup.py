@@ -6,7 +6,7 @@
 import pytest
 import trio
 
-from chaosctl.node.handlers import handler_table
+from chaosctl.node.dispatch import handler_table
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import ErrorCode, Message
 from chaosctl.node.node import Node

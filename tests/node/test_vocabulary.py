@@ -7,14 +7,13 @@ from functools import partial
 
 import pytest
 
+from chaosctl.node.dispatch import handler_names
 from chaosctl.node.event import Event
-from chaosctl.node.handlers import handler_names
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.node.wire import tag_of
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
 
 
 def messages_of(pattern: str) -> tuple[str, ...]:

@@ -11,8 +11,7 @@ import pytest
 
 from chaosctl.analysis.checks import CHECKS
 from chaosctl.node.role import Role
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
 from tests.conftest import EXPERIMENTS, text_of
 
 VARIANTS = [(pattern, name) for pattern in PATTERNS for name in load_pattern(pattern).broken]

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-PATTERN_FILES = sorted((Path(__file__).parents[2] / "chaosctl" / "patterns").rglob("*.py"))
+PATTERN_FILES = sorted((Path(__file__).parents[2] / "chaosctl" / "patterns").glob("*/**/*.py"))
 
 FORBIDDEN_MODULES = {
     *("asyncio", "concurrent", "datetime", "io", "multiprocessing", "os", "pathlib", "queue", "random", "secrets"),

@@ -11,8 +11,7 @@ from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
-from chaosctl.search.seeds_log import SEEDS_FILE
-from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, sweep
+from chaosctl.search.sweep import SEEDS_FILE, Sweep, SweepOptions, as_document, keep_failures, sweep
 from chaosctl.support.errors import ExitCode, RunError
 from tests.conftest import text_of
 
@@ -95,7 +94,7 @@ def test_changed_sweep_starts_again(change, failing_experiment, tmp_path, monkey
     if change == "text":
         failing_experiment = failing_experiment.model_copy(update={"duration": 0.7})
     if change == "code":
-        monkeypatch.setattr("chaosctl.search.seeds_log.source_digest", lambda: "other")
+        monkeypatch.setattr("chaosctl.search.sweep.source_digest", lambda: "other")
     assert run_sweep(failing_experiment, options, workers, tmp_path).resumed_count == 0
     assert workers.seeds_run == [0, 1, 2]
 

@@ -25,7 +25,7 @@ from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.reports.formatting import format_metric, time_text
 from chaosctl.reports.html.timeline import MAX_LANES, Scale, operation_text
-from chaosctl.reports.metric_values import overall_value
+from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 

@@ -3,8 +3,7 @@
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.request_flow import CLIENT, Hop, RequestFlow
-from chaosctl.reports.fault_text import describe_with_times
-from chaosctl.reports.node_names import name_nodes
+from chaosctl.reports.fault_text import describe_with_times, name_nodes
 from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, Rank, Step
 from chaosctl.support.text import printable
 

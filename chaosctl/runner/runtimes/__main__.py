@@ -9,8 +9,8 @@ import os
 import sys
 
 from chaosctl.node.host import read_settings
-from chaosctl.node.pattern import Pattern, load_pattern
-from chaosctl.patterns import PATTERNS
+from chaosctl.node.pattern import Pattern
+from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.user_code import is_user_file
 

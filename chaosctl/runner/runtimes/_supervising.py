@@ -32,7 +32,7 @@ from pathlib import Path
 import msgspec
 
 from chaosctl.node.host import SETTINGS_VARIABLE, Settings
-from chaosctl.node.pattern import load_pattern
+from chaosctl.patterns import load_pattern
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
 from chaosctl.support.error_messages import converting_errors

@@ -12,7 +12,8 @@ from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
-from chaosctl.node.pattern import load_pattern, server_of
+from chaosctl.node.pattern import server_of
+from chaosctl.patterns import load_pattern
 from chaosctl.runner.cluster.servers import ServerState, create_servers
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.subject import Subject, TimeLimit

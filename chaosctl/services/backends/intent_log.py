@@ -14,10 +14,10 @@ under which the server lists a transaction.
 from collections.abc import Container
 from typing import Literal
 
-from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.reporter import EventBuffer, EventReporter, HeldEvent
 from chaosctl.node.role import WriteCallback
 from chaosctl.node.store import NodeStore
+from chaosctl.node.wire import encode, value_decoder
 
 Step = Literal["prepared", "committed", "aborted"]
 

@@ -23,9 +23,8 @@ import trio
 from chaosctl.node.database import LocalTransaction
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, RpcError
-from chaosctl.node.outbox import EVENT_PREFIX
 from chaosctl.node.points import Point
-from chaosctl.node.reporter import EventBuffer, HeldEvent
+from chaosctl.node.reporter import EVENT_PREFIX, EventBuffer, HeldEvent
 from chaosctl.node.role import WriteCallback
 from chaosctl.services.backends.connection import Connection, ConnectionLost, Pool, ServerLink
 from chaosctl.services.backends.dialect import Dialect, StatementRejected, load_dialect

@@ -14,10 +14,10 @@ from typing import Any
 
 import trio
 
-from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.points import Point
 from chaosctl.node.reporter import HeldEvent
+from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
 from chaosctl.services.backends.redis import Change, RedisStreams
 

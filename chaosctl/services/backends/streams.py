@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import trio
 
-from chaosctl.node.codec import encode, value_decoder
 from chaosctl.node.incarnation import Incarnation
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.points import Point
 from chaosctl.node.role import MessageT
+from chaosctl.node.wire import encode, value_decoder
 from chaosctl.services.backends.connection import RETRY_S, Connection, ConnectionLost
 from chaosctl.services.backends.redis import RedisStreams
 

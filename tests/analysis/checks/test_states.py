@@ -10,7 +10,7 @@ marks an event that the runner recorded.
 
 import pytest
 
-from chaosctl.runner.catalogue import load_pattern
+from chaosctl.patterns import load_pattern
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.mutants.single_faults import TRANSACTION_PATTERNS
 

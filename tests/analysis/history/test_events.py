@@ -17,8 +17,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.node.calls import AnsweredEarly
 from chaosctl.node.event import Event
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 

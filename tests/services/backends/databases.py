@@ -23,8 +23,8 @@ import tomli
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import duration_text, parse_duration
 from chaosctl.node.pattern import DatabaseOptions, Options
-from chaosctl.patterns import PATTERNS
-from chaosctl.runner.catalogue import catalogue, load_pattern
+from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.runner.catalogue import catalogue
 
 ROOT = Path(__file__).parents[3]
 FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")

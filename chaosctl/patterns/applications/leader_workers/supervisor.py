@@ -18,6 +18,7 @@ from collections.abc import Sized
 from itertools import chain, islice
 from typing import NamedTuple
 
+from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import Error, ErrorCode, RpcError
 from chaosctl.node.pattern import majority
 from chaosctl.node.role import Role
@@ -63,7 +64,6 @@ from chaosctl.patterns.applications.leader_workers.messages import (
 )
 from chaosctl.patterns.applications.leader_workers.options import LeaderWorkersOptions
 from chaosctl.patterns.applications.leader_workers.roster import Roster
-from chaosctl.patterns.elections.clock import ForwardClock
 from chaosctl.patterns.elections.failure_detector import Suspicion
 
 

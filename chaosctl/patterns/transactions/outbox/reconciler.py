@@ -20,10 +20,10 @@ from typing import Generic
 
 from msgspec.structs import replace
 
+from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.node.tables import Changes, Cursor, Row
-from chaosctl.patterns.elections.clock import ForwardClock
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import Effects, MessageDone, MessageStored, negate
 from chaosctl.patterns.transactions.outbox.messages import (

@@ -17,9 +17,9 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from chaosctl.node.clock import ForwardClock
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import LockTimeout, Role, Transaction
-from chaosctl.patterns.elections.clock import ForwardClock
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
     Absorbed,
