@@ -29,7 +29,7 @@ from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDoc
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.runner.source import source_digest
+from chaosctl.runner.recording.source import source_digest
 from chaosctl.search.pool import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval

@@ -196,7 +196,7 @@ MAX_READ_BYTES = 1 << 16
 async def follow(conductor: Conductor) -> None:
     """Copy new lines to our stderr until cancelled, then poll one last time."""
     logs = []
-    for node in conductor.plan.nodes:
+    for node in conductor.plan.subject.nodes:
         path = conductor.members.data_directory(node).parent / "stderr.log"
         logs.append(_FollowedLog(node, path))
 
