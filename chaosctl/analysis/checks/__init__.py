@@ -100,7 +100,6 @@ CHECKS: dict[str, str] = {
     "recovery-point": "chaosctl.analysis.checks.consensus.tasks:RecoveryPoint",
     # Consistency models.
     "linearizable": "chaosctl.analysis.checks.linearizability.linearizable:Linearizable",
-    "sequential": "chaosctl.analysis.checks.consistency.sequential:Sequential",
     "read-your-writes": "chaosctl.analysis.checks.consistency.sessions:ReadYourWrites",
     "monotonic-reads": "chaosctl.analysis.checks.consistency.sessions:MonotonicReads",
     "monotonic-writes": "chaosctl.analysis.checks.consistency.sessions:MonotonicWrites",
@@ -136,7 +135,7 @@ CHECKS: dict[str, str] = {
 SESSION_CHECKS = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
 """The session guarantees, for registers and key-value stores."""
 
-OBJECT_CHECKS = ("linearizable", "sequential", *SESSION_CHECKS)
+OBJECT_CHECKS = ("linearizable", *SESSION_CHECKS)
 """Consistency checks that need only the history. They accept a *model*: the rules of a data type."""
 
 QUEUE_CHECKS = ("total-queue", "fifo-queue")

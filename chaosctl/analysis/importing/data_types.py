@@ -36,7 +36,6 @@ MAX_SUGGESTED_TYPES = 3
 
 BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
 
-LOCK_CHECKS = ("linearizable", "sequential")
 
 TRANSACTION_TYPES = ("list-append", "rw-register", "long-fork")
 """The data types that are checked for isolation levels."""
@@ -166,7 +165,7 @@ def _why_none_fits(operations: set[str]) -> str:
 
 def _object_type(name: str, model: type[Model]) -> DataType:
     """Return the data type for a sequential specification."""
-    checks = ["linearizable", "sequential"]
+    checks = ["linearizable"]
     if issubclass(model, Register | KeyValue):
         checks += SESSION_CHECKS
     elif name in FALLBACK_CHECKS:
@@ -244,7 +243,7 @@ def _transaction_type(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -
 
 def _lock_type(is_likely: CallsPredicate) -> DataType:
     return DataType(
-        operations=Mutex.operations, checks=LOCK_CHECKS, default_checks=("linearizable",), is_likely=is_likely
+        operations=Mutex.operations, checks=("linearizable",), default_checks=("linearizable",), is_likely=is_likely
     )
 
 

@@ -78,7 +78,6 @@ def test_values_may_name_their_register():
     assert _parse_history("0-10 write [1,7]; 20-30 read [1,null]").check("linearizable").result == "fail"
 
 
-@pytest.mark.parametrize("check", ["linearizable", "sequential"])
 @pytest.mark.parametrize(
     "history",
     [
@@ -95,8 +94,8 @@ def test_values_may_name_their_register():
         "0-10 acquire null; 20-30 release null",
     ],
 )
-def test_a_history_that_needs_no_storage_is_unknown(history, check):
-    result = _parse_history(history).check(check)
+def test_a_history_that_needs_no_storage_is_unknown(history):
+    result = _parse_history(history).check("linearizable")
     assert (result.result, result.why.split(":")[0]) == ("unknown", "Nothing was compared")
 
 

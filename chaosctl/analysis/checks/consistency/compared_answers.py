@@ -1,7 +1,7 @@
 """Counts the answers that put a consistency check to the test, so that a history without any does not pass.
 
-A history of writes alone always has a valid order, and proves nothing. `linearizable` and `sequential` use
-this count, and are unknown if it is zero.
+A history of writes alone always has a valid order, and proves nothing. `linearizable` is unknown if this count is
+zero.
 
     read null, write 5        0 compared: a system that stores nothing gives the same answers
     write 5, read 5           1 compared
@@ -10,7 +10,6 @@ this count, and are unknown if it is zero.
 The count adds up over all objects of a history, such as the keys of a store (see `objects` and `steps`).
 """
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from chaosctl.analysis.checks.consistency.objects import ObjectKey, Objects
@@ -21,16 +20,15 @@ from chaosctl.analysis.history.records import END_OF_TIME
 
 
 def count_compared(
-    objects: Objects, steps: Mapping[ObjectKey, Sequence[Step]], models: Mapping[ObjectKey, Model], *, by_session: bool
+    objects: Objects, steps: Mapping[ObjectKey, Sequence[Step]], models: Mapping[ObjectKey, Model]
 ) -> int:
     """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
 
-    `by_session` is for sequential consistency, where a read may miss the updates of other processes. A lock returns no
-    values, so it is put to the test only when a process requests it while another one holds it.
+    A lock returns no values, so it is put to the test only when a process requests it while another one holds it.
     """
     if any(isinstance(model, Mutex) for model in models.values()):
         return sum(_count_contended_acquires(calls) for calls in objects.values())
-    return sum(_count_compared_in_object(objects[key], steps[key], models[key], by_session=by_session) for key in steps)
+    return sum(_count_compared_in_object(objects[key], steps[key], models[key]) for key in steps)
 
 
 def why_nothing_compared(model: Model) -> str:
@@ -43,30 +41,28 @@ def why_nothing_compared(model: Model) -> str:
     return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
 
 
-def _count_compared_in_object(calls: list[Call], steps: Sequence[Step], model: Model, *, by_session: bool) -> int:
+def _count_compared_in_object(calls: list[Call], steps: Sequence[Step], model: Model) -> int:
     """Count the answers of one object that could have been wrong.
 
     An answer that shows an update always counts. One that shows none, such as a read of null, counts in two cases:
 
-    - An update was acknowledged before the call began, so the answer could have missed it. With `by_session`, the
-      update must come from the same process.
+    - An update was acknowledged before the call began, so the answer could have missed it.
     - A write was refused before the call began, so the answer could have shown a write that must not take effect.
     """
     refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind_updates)
     first_refusal_row = min((call.last.index for call in refused), default=END_OF_TIME)
-    first_update_row: defaultdict[int | None, int] = defaultdict(lambda: END_OF_TIME)  # By session.
+    first_update_row = END_OF_TIME
 
     count = 0
-    for number, f, value, invoked_row, answer_row in steps:  # A row is a position in the history.
+    for _, f, value, invoked_row, answer_row in steps:  # A row is a position in the history.
         if answer_row is None:
             continue
-        session = calls[number].invoked.process if by_session else None  # None: all processes together.
         observed = model.observation(f, value)
-        follows_update = min(first_update_row[session], first_refusal_row) < invoked_row
+        follows_update = min(first_update_row, first_refusal_row) < invoked_row
         if observed is Observation.UPDATE or (observed is Observation.NO_UPDATE and follows_update):
             count += 1
         if model.is_update(f, value):
-            first_update_row[session] = min(answer_row, first_update_row[session])
+            first_update_row = min(answer_row, first_update_row)
     return count
 
 

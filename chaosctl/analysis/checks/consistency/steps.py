@@ -1,4 +1,4 @@
-"""Reduces the calls of one object to *steps*, the input of the searches in `linearizable` and `sequential`.
+"""Reduces the calls of one object to *steps*, the input of the search in `linearizable`.
 
 A search tries to put the operations on an object, such as a register, into an order that its model allows. For that it
 needs only the name of each operation, one value, and the rows of the history at which the operation began and ended:

@@ -72,7 +72,7 @@ def judge_objects(
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     steps = {key: steps_of(calls, model) for key, calls in objects.items()}
     operation_count = sum(map(len, steps.values()))
-    answer_count = count_compared(objects, steps, models_by_key, by_session=False)
+    answer_count = count_compared(objects, steps, models_by_key)
 
     undecided = dict(steps)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS

@@ -1,4 +1,4 @@
-"""Sequential specifications of the data types that `linearizable` and `sequential` can check.
+"""Sequential specifications of the data types that `linearizable` can check.
 
 A model is a deterministic state machine: `apply` returns the next state, or IMPOSSIBLE if the operation cannot have had
 its result in this state. `f` is the name of the operation, as in Jepsen's histories.
