@@ -13,6 +13,7 @@ from typing import Any, get_type_hints
 
 from pydantic import BaseModel
 
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.toml.docstrings import key_docstrings
@@ -80,17 +81,21 @@ def reference() -> str:
         lines += [f"### {name}", "", *_prose(kind), "", *_own_keys(kind, parent)]
         lines += [""] if lines[-1] else []
     for title, topic, columns in (
-        ("Patterns", "patterns", ("roles",)),
+        ("Patterns", "patterns", ("roles", "own_checks")),
         ("Workloads", "workloads", ("operations",)),
         ("Checks", "checks", ()),
         ("Metrics", "metrics", ("unit",)),
     ):
-        lines += [f"## {title}", "", f"| name | meaning |{''.join(f' {column} |' for column in columns)}"]
+        headings = "".join(f" {column.replace('_', ' ')} |" for column in columns)
+        lines += [f"## {title}", "", f"| name | meaning |{headings}"]
         lines.append("|---" * (2 + len(columns)) + "|")
         for row in catalogue_entries(topic):
             cells = (row.name, row.text.partition("\n")[0], *(_cell(getattr(row, column)) for column in columns))
             lines.append(f"| `{cells[0]}` | {' | '.join(cells[1:])} |")
         lines.append("")
+        if topic == "checks":
+            levels = ", ".join(f"`{level}`" for level in LEVELS)
+            lines += [f"The levels of `isolation`, which `chaosctl list checks isolation` explains: {levels}.", ""]
     return "\n".join(lines)
 
 
@@ -114,7 +119,7 @@ def _keys(table: type[BaseModel]) -> Iterator[tuple[str, str, str]]:
 def _cell(value: Any) -> str:
     if value in (None, "", [], {}) or isinstance(value, BaseModel):
         return ""
-    if isinstance(value, list):
+    if isinstance(value, list | dict):
         return ", ".join(value)
     return value if isinstance(value, str) else f"`{toml_text(value)}`"
 

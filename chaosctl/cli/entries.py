@@ -11,16 +11,20 @@ from typing import Any
 import msgspec
 import tomli
 
+from chaosctl.analysis.checks import CHECKS, CHECKS_BY_PATTERN, describe_check
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.experiment import library
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings
 from chaosctl.experiment.toml.type_hints import is_duration
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.patterns import load_pattern, patterns_by_group
-from chaosctl.runner.catalogue import catalogue, load_check, load_fault, load_metric, load_workload
+from chaosctl.runner.catalogue import catalogue, load_fault, load_metric, load_workload
 from chaosctl.services.servers.system import load_system
+from chaosctl.support.errors import BadInput
 
 
 class Option(msgspec.Struct):
@@ -39,7 +43,7 @@ class Triggers(msgspec.Struct):
 
 
 class Entry(msgspec.Struct, omit_defaults=True):
-    """A name of the catalogue with its description. `with_details` fills in the fields that have a default."""
+    """A name of the catalogue with its description. `find_entry` fills in the fields that have a default."""
 
     name: str
     text: str
@@ -59,6 +63,8 @@ class PatternEntry(Entry):
     roles: list[str]
     workloads: list[str]
     checks: list[str]
+    own_checks: dict[str, str]
+    """The meaning of each check that is written for this pattern alone."""
     options: dict[str, Option]
     broken: dict[str, str]
     when: Triggers | None = None
@@ -86,6 +92,12 @@ class FaultEntry(Entry):
     example: str = ""
 
 
+class CheckEntry(Entry):
+    """A check, with the meaning of its `levels` if it has any."""
+
+    levels: dict[str, str] = msgspec.field(default_factory=dict)
+
+
 class MetricEntry(Entry):
     """A metric. `better` is "higher" or "lower", and thresholds can select values by its `dimensions`."""
 
@@ -103,13 +115,24 @@ def catalogue_entries(kind: str) -> list[Entry]:
         "systems": map(_system_entry, names.systems),
         "workloads": map(_workload_entry, names.workloads),
         "faults": map(_fault_entry, names.faults),
-        "checks": map(_check_entry, names.checks),
+        "checks": map(_check_entry, CHECKS),
         "metrics": map(_metric_entry, names.dimensions_by_metric()),
     }
     return list(entries_by_kind[kind])
 
 
-def with_details(entry: Entry) -> Entry:
+def find_entry(kind: str, name: str) -> Entry:
+    """Return all about one name, or raise BadInput that suggests the closest one."""
+    if kind == "checks" and name in catalogue().all_checks:  # The list omits levels, and the checks of one pattern.
+        return _check_entry(name)
+    entries = {entry.name: entry for entry in catalogue_entries(kind)}
+    if name not in entries:
+        names = catalogue().checks if kind == "checks" else list(entries)
+        raise BadInput(unknown_name_text(kind.removesuffix("s"), name, names))
+    return _with_details(entries[name])
+
+
+def _with_details(entry: Entry) -> Entry:
     """Return the entry with the fields that only its own page shows. They are too slow to compute for a list."""
     if isinstance(entry, PatternEntry):
         return msgspec.structs.replace(entry, when=_triggers_of(load_pattern(entry.name)))
@@ -138,6 +161,7 @@ def _pattern_entry(name: str) -> PatternEntry:
         roles=list(pattern.roles),
         workloads=list(pattern.workloads),
         checks=list(pattern.checks),
+        own_checks={check: describe_check(check).partition("\n")[0] for check in CHECKS_BY_PATTERN.get(name, ())},
         options=_options_of(pattern.options),
         broken={name: _first_docstring_line(variant) for name, variant in pattern.broken.items()},
     )
@@ -189,8 +213,9 @@ def _fault_entry(name: str) -> FaultEntry:
     return FaultEntry(name=name, text=inspect.getdoc(fault) or "", keys=own_keys)
 
 
-def _check_entry(name: str) -> Entry:
-    return Entry(name=name, text=inspect.getdoc(load_check(name)) or "")
+def _check_entry(name: str) -> CheckEntry:
+    levels = {level: describe_check(level) for level in LEVELS} if name == "isolation" else {}
+    return CheckEntry(name=name, text=describe_check(name), levels=levels)
 
 
 def _metric_entry(name: str) -> MetricEntry:

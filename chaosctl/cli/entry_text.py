@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from textwrap import shorten, wrap
 
 from chaosctl.cli.entries import (
+    CheckEntry,
     Entry,
     ExperimentEntry,
     FaultEntry,
@@ -60,6 +61,7 @@ def _sections(entry: Entry) -> list[str]:
                 _list_section("roles", *entry.roles),
                 _list_section("workloads", *entry.workloads),
                 _list_section("checks", *entry.checks),
+                _table_section("checks of this pattern only", entry.own_checks),
                 _options_section(entry.options),
                 _table_section("broken variants", entry.broken),
                 _triggers_section(entry.when) if entry.when else [],
@@ -74,6 +76,8 @@ def _sections(entry: Entry) -> list[str]:
                 _table_section("keys of every fault", entry.common),
                 _list_section("example", entry.example),
             ]
+        case CheckEntry():
+            sections = [_table_section("levels", entry.levels)]
         case MetricEntry():
             sections = [
                 _list_section("unit", entry.unit),

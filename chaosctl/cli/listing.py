@@ -65,7 +65,7 @@ OVERVIEW = {
     Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: OverviewLine(FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
     Kind.WORKLOADS: OverviewLine(WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
-    Kind.CHECKS: OverviewLine(CHECKS, "What must be true: ", ("linearizable", "serializable")),
+    Kind.CHECKS: OverviewLine(CHECKS, "What must be true: ", ("linearizable", "isolation")),
     Kind.METRICS: OverviewLine(METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
 
@@ -86,7 +86,7 @@ def list_(
     if kind is None and not as_json:
         typer.echo("\n".join(_overview()))
         return
-    from chaosctl.cli.entries import catalogue_entries, with_details  # noqa: PLC0415 - slow, and not needed for the overview.
+    from chaosctl.cli.entries import catalogue_entries, find_entry  # noqa: PLC0415 - slow, and not needed for the overview.
     from chaosctl.cli.entry_text import entry_lines, entry_page  # noqa: PLC0415 - as above.
 
     if kind is None:
@@ -100,7 +100,7 @@ def list_(
         entries = _search_experiments(phrase, catalogue_entries(kind))
         text = entry_lines(entries)
     elif words:
-        entry = with_details(_find_entry(kind, " ".join(words), catalogue_entries(kind)))
+        entry = find_entry(kind, " ".join(words))
         entries = [entry]
         text = entry_page(entry)
     else:
@@ -111,14 +111,6 @@ def list_(
         print_json({kind: entries})
     else:
         typer.echo(text)
-
-
-def _find_entry(kind: str, name: str, entries: list["Entry"]) -> "Entry":
-    """Return the entry with this name, or raise BadInput that suggests the closest one."""
-    for entry in entries:
-        if entry.name == name:
-            return entry
-    raise BadInput(unknown_name_text(kind.removesuffix("s"), name, [entry.name for entry in entries]))
 
 
 def _search_experiments(phrase: str, experiments: list["Entry"]) -> list["Entry"]:

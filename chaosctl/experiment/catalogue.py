@@ -5,8 +5,9 @@ round. So the caller of `load` passes in a `Catalogue`. It lists all valid names
 That keeps `chaosctl validate` quick: it imports only what a file uses.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any
 
 from chaosctl.experiment.model import FaultTable
@@ -45,6 +46,9 @@ class Catalogue:
     """Given a workload, its options and an operation, returns whether clients send that operation."""
 
     checks: tuple[str, ...]
+    """The checks and isolation levels that are offered for any system."""
+    checks_by_pattern: Mapping[str, Collection[str]]
+    """The further checks that are offered for one pattern."""
     load_check: Callable[[str], object]
     """Called only to find the errors in a user's file, so the type of the result does not matter."""
 
@@ -59,3 +63,8 @@ class Catalogue:
 
     activate_code: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""
+
+    @property
+    def all_checks(self) -> tuple[str, ...]:
+        """Every valid name of a check. The user's own Paxos, for example, may name those of "paxos"."""
+        return (*self.checks, *chain.from_iterable(self.checks_by_pattern.values()))

@@ -98,7 +98,7 @@ def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
     """Yield the errors in the workloads and checks that the user's pattern declares."""
     pattern = catalogue.load_pattern(file)
     yield from _name_errors("workload", pattern.workloads, catalogue.workloads)
-    yield from _name_errors("check", pattern.checks, catalogue.checks)
+    yield from _name_errors("check", pattern.checks, catalogue.all_checks)
 
 
 def _name_errors(noun: str, names: object, known_names: Sequence[str]) -> Iterator[str]:

@@ -13,7 +13,6 @@ last finding before the final reads. Those are the reads that clients make after
 no fault is active any more, and only reveal damage that was done earlier.
 """
 
-import inspect
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -21,7 +20,7 @@ from operator import attrgetter
 
 import msgspec
 
-from chaosctl.analysis.checks import CHECKS, load_check
+from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence
@@ -162,10 +161,7 @@ def _expectation_text(name: str, check: CheckResult) -> str:
             text += " or ..."
         return printable(text)
 
-    if name not in CHECKS:
-        return ""
-    docstring = inspect.getdoc(type(load_check(name))) or ""
-    first_paragraph, _, _ = docstring.partition("\n\n")
+    first_paragraph, _, _ = describe_check(name).partition("\n\n")
     return " ".join(first_paragraph.split())
 
 

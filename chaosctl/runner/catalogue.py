@@ -12,8 +12,9 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any, cast
 
-from chaosctl.analysis import checks, metrics
-from chaosctl.analysis.checks import CHECKS
+from chaosctl.analysis import metrics
+from chaosctl.analysis.checks import CHECKS, CHECKS_BY_PATTERN, load_check
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.faults import FAULTS
 from chaosctl.patterns import PATTERNS, load_pattern
@@ -24,7 +25,6 @@ from chaosctl.support.registry import load, load_user_class
 from chaosctl.support.user_code import is_user_file
 
 if TYPE_CHECKING:
-    from chaosctl.analysis.checks.check import Check
     from chaosctl.analysis.metrics.metric import Metric
     from chaosctl.experiment.catalogue import Catalogue
     from chaosctl.experiment.model import Experiment, FaultTable
@@ -47,7 +47,8 @@ def catalogue() -> "Catalogue":
         workloads=tuple(WORKLOADS),
         workload_options=lambda name: load_workload(name).Options,
         workload_operations=lambda name: load_workload(name).operations,
-        checks=tuple(CHECKS),
+        checks=(*CHECKS, *LEVELS),
+        checks_by_pattern=CHECKS_BY_PATTERN,
         load_check=load_check,
         dimensions_by_metric=_MetricDimensions,
         metric_unit=lambda name: load_metric(name).unit,
@@ -73,10 +74,6 @@ def load_workload(name: str) -> "type[Workload]":
     if is_user_file(name):
         return cast("type[Workload]", load_user_class(name, method="next", attributes=["operations", "Options"]))
     return cast("type[Workload]", load(WORKLOADS[name]))
-
-
-def load_check(name: str) -> "type[Check]":
-    return type(checks.load_check(name))
 
 
 def load_metric(name: str) -> "type[Metric]":

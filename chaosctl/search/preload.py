@@ -7,8 +7,9 @@ starts quickly. All workers of a search also run the same code, even if someone 
 import sys
 from importlib import import_module
 
+from chaosctl.analysis.checks import load_check
 from chaosctl.patterns import load_pattern
-from chaosctl.runner.catalogue import catalogue, load_check, load_fault, load_metric, load_workload
+from chaosctl.runner.catalogue import catalogue, load_fault, load_metric, load_workload
 
 JOB_MODULES = ("chaosctl.search.explore", "chaosctl.search.seed_job", "chaosctl.runner.runtimes.simulation")
 
@@ -25,7 +26,7 @@ def _preload() -> None:
         load_workload(workload)
     for fault in names.faults:
         load_fault(fault)
-    for check in names.checks:
+    for check in names.all_checks:
         load_check(check)
     for metric in names.dimensions_by_metric():
         load_metric(metric)

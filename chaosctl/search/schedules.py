@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
+from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.history.event_types.runner import PointReached, Ready
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow
@@ -28,7 +29,7 @@ from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
 from chaosctl.node.messages import RUNNER
-from chaosctl.runner.catalogue import catalogue, load_check
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import MAX_EXTENSIONS, extend_plan, judge_in_simulation
 from chaosctl.runner.subjects import subject_of

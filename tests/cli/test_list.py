@@ -34,9 +34,24 @@ def list_entries(kind):
 def test_whole_catalogue_is_listed():
     names = catalogue()
     document = json.loads(run_list("--json").stdout)
-    for kind in ("patterns", "workloads", "faults", "checks"):
+    for kind in ("patterns", "workloads", "faults"):
         assert [row["name"] for row in document[kind]] == list(getattr(names, kind))
     assert {row["name"] for row in document["metrics"]} == set(names.dimensions_by_metric())
+
+
+def test_each_check_is_listed_once_in_general_or_with_its_pattern_or_as_a_level():
+    checks = list_entries("checks")
+    levels = [level for check in checks for level in check.get("levels", ())]
+    own_checks = [check for pattern in list_entries("patterns") for check in pattern["own_checks"]]
+
+    assert sorted([*(check["name"] for check in checks), *levels, *own_checks]) == sorted(catalogue().all_checks)
+    assert "snapshot-isolation" in levels
+    assert "adoption" in own_checks
+
+
+@pytest.mark.parametrize(("name", "word"), [("snapshot-isolation", "snapshot."), ("adoption", "ballot")])
+def test_a_level_and_a_check_of_one_pattern_have_a_page(name, word):
+    assert word in run_list("checks", name).stdout
 
 
 @pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "checks", "metrics"])

@@ -62,6 +62,15 @@ def test_invalid_file_exits_2_with_errors_on_stderr(run_validate):
     assert "bad.toml:8:6: faults[0].at" in result.stderr
 
 
+@pytest.mark.parametrize(("pattern", "is_suggested"), [("paxos", True), ("raft", False)])
+def test_the_check_of_one_pattern_is_suggested_only_for_it(run_validate, tmp_path, pattern, is_suggested):
+    text = f'name = "x"\nduration = "1s"\n[system]\npattern = "{pattern}"\n[expect]\nchecks = ["adopton"]\n'
+    (tmp_path / "typo.toml").write_text(text)
+    errors = run_validate("typo.toml").stderr
+    assert 'unknown check "adopton"' in errors
+    assert ('"adoption"' in errors) == is_suggested
+
+
 def test_all_files_are_checked(run_validate):
     result = run_validate("bad.toml", "good.toml", "absent.toml")
     assert result.exit_code == ExitCode.BAD_INPUT

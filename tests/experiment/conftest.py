@@ -150,6 +150,7 @@ def catalogue() -> Catalogue:
         workload_options=lambda name: RegisterOptions if name == "register" else WorkloadOptions,
         workload_operations=OPERATIONS_BY_WORKLOAD.__getitem__,
         checks=("linearizable", "election-safety", "progress"),
+        checks_by_pattern={},
         dimensions_by_metric=lambda: DIMENSIONS_BY_METRIC,
         metric_unit=UNIT_BY_METRIC.__getitem__,
         metric_needs=lambda _name: (),

@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.analysis.checks import CHECKS
 from chaosctl.node.role import Role
 from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.runner.catalogue import catalogue
 from tests.conftest import EXPERIMENTS, text_of
 
 VARIANTS = [(pattern, name) for pattern in PATTERNS for name in load_pattern(pattern).broken]
@@ -44,7 +44,7 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     assert hasattr(correct_role, step)
     assert not hasattr(Role, step), "the step must belong to the protocol, not to the runtime"
 
-    assert broken.violates in CHECKS
+    assert broken.violates in catalogue().all_checks
     assert broken.violates in (*load_pattern(pattern).checks, "progress")
     assert broken.violates in EXPECTED_FAILURES[pattern, variant].violates
 

@@ -3,19 +3,14 @@
 A check is a class that implements `check.Check`, and a line in `CHECKS`. Its module is imported on first use.
 `verdict.decide` runs the checks of an experiment and combines their results.
 
-Terms that all checks use:
-
-- The *recording* is all that a run leaves behind. Its *history* has the operations of clients (`history.calls`), and
-  its *events* are what the nodes and the runner report.
-- An operation is *acknowledged* (ok), *refused* (fail) or *indeterminate* (info: it may or may not take effect).
-- When the clients stop, a *grace period* lets the system finish its work. Then *final reads* ask for the end state.
-- An *incarnation* is the life of a node's process, from one start to the next.
-- A *finding* is a result other than a pass. It is *violated* if nothing can repair it, such as a transfer that was
-  applied twice. It is *overdue* if more time could, such as a transfer that is not applied yet (`verdict.result`).
+A *finding* is a result other than a pass. It is *violated* if nothing can repair it, such as a transfer that was
+applied twice. It is *overdue* if more time could, such as a transfer that is not applied yet (`verdict.result`).
 """
 
+import inspect
 from typing import TYPE_CHECKING, cast
 
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.support import registry
 from chaosctl.support.user_code import is_user_file
 
@@ -34,21 +29,16 @@ CHECKS: dict[str, str] = {
     "leader-in-the-end": "chaosctl.analysis.checks.consensus.leaders:LeaderInTheEnd",
     "leader-agreed": "chaosctl.analysis.checks.consensus.leaders:LeaderAgreed",
     "minority-silent": "chaosctl.analysis.checks.consistency.minorities:MinoritySilent",
-    "leases-disjoint": "chaosctl.analysis.checks.consensus.leases:LeasesDisjoint",
     # Consensus.
     "agreement": "chaosctl.analysis.checks.consensus.safety:Agreement",
-    "validity": "chaosctl.analysis.checks.consensus.safety:Validity",
-    "learned-is-chosen": "chaosctl.analysis.checks.consensus.safety:LearnedIsChosen",
     "promise-kept": "chaosctl.analysis.checks.consensus.paxos:PromiseKept",
     "one-value-a-ballot": "chaosctl.analysis.checks.consensus.paxos:OneValueABallot",
-    "adoption": "chaosctl.analysis.checks.consensus.paxos:Adoption",
+    "log-agreement": "chaosctl.analysis.checks.consensus.logs:LogAgreement",
     # Atomic commit.
     "atomic-commit": "chaosctl.analysis.checks.transactions.atomic_commit:AtomicCommit",
     "single-effect": "chaosctl.analysis.checks.transactions.atomic_commit:SingleEffect",
     "nothing-in-doubt": "chaosctl.analysis.checks.transactions.atomic_commit:NothingInDoubt",
-    "nothing-reserved": "chaosctl.analysis.checks.transactions.atomic_commit:NothingReserved",
     "monotone-states": "chaosctl.analysis.checks.transactions.states:MonotoneStates",
-    "heuristics-told": "chaosctl.analysis.checks.transactions.atomic_commit:HeuristicsTold",
     # Money and goods, and the messages that move them.
     "conservation": "chaosctl.analysis.checks.transactions.conservation:Conservation",
     "local-conservation": "chaosctl.analysis.checks.transactions.local_conservation:LocalConservation",
@@ -59,7 +49,6 @@ CHECKS: dict[str, str] = {
     "acks-settled": "chaosctl.analysis.checks.transactions.transfers:AcksSettled",
     "nothing-left": "chaosctl.analysis.checks.transactions.messaging:NothingLeft",
     "acknowledged-messages": "chaosctl.analysis.checks.transactions.messaging:AcknowledgedMessages",
-    "reconciles-exactly": "chaosctl.analysis.checks.transactions.reconciliation:ReconcilesExactly",
     # Any system.
     "progress": "chaosctl.analysis.checks.liveness.progress:Progress",
     "answers": "chaosctl.analysis.checks.liveness.answers:Answers",
@@ -81,56 +70,75 @@ CHECKS: dict[str, str] = {
     "mutual-exclusion": "chaosctl.analysis.checks.data_types.locks:MutualExclusion",
     "free-lock-granted": "chaosctl.analysis.checks.data_types.locks:FreeLockGranted",
     "fencing-tokens": "chaosctl.analysis.checks.data_types.locks:FencingTokens",
-    # Replication and failure detectors.
+    # Replication.
     "no-lost-update": "chaosctl.analysis.checks.consistency.replicas:NoLostUpdate",
     "no-resurrection": "chaosctl.analysis.checks.consistency.replicas:NoResurrection",
     "discarded-for-good": "chaosctl.analysis.checks.consistency.discarded:DiscardedForGood",
-    "hints-delivered": "chaosctl.analysis.checks.consistency.hints:HintsDelivered",
-    "convergence": "chaosctl.analysis.checks.consistency.replicas:Convergence",
-    "log-agreement": "chaosctl.analysis.checks.consensus.logs:LogAgreement",
-    "strong-completeness": "chaosctl.analysis.checks.consensus.failure_detectors:StrongCompleteness",
-    "eventual-accuracy": "chaosctl.analysis.checks.consensus.failure_detectors:EventualAccuracy",
-    "log-matching": "chaosctl.analysis.checks.consensus.logs:LogMatching",
-    # A leader with workers.
-    "no-task-lost": "chaosctl.analysis.checks.consensus.tasks:NoTaskLost",
-    "one-effect-a-task": "chaosctl.analysis.checks.consensus.tasks:OneEffectATask",
-    "obedience": "chaosctl.analysis.checks.consensus.tasks:Obedience",
-    "manual-means-manual": "chaosctl.analysis.checks.consensus.tasks:ManualMeansManual",
-    "one-leader-serves": "chaosctl.analysis.checks.consensus.tasks:OneLeaderServes",
-    "recovery-point": "chaosctl.analysis.checks.consensus.tasks:RecoveryPoint",
     # Consistency models.
     "linearizable": "chaosctl.analysis.checks.linearizability.linearizable:Linearizable",
     "read-your-writes": "chaosctl.analysis.checks.consistency.sessions:ReadYourWrites",
     "monotonic-reads": "chaosctl.analysis.checks.consistency.sessions:MonotonicReads",
     "monotonic-writes": "chaosctl.analysis.checks.consistency.sessions:MonotonicWrites",
     "writes-follow-reads": "chaosctl.analysis.checks.consistency.sessions:WritesFollowReads",
-    # Isolation levels of transactions.
-    "read-uncommitted": "chaosctl.analysis.checks.isolation.levels:ReadUncommitted",
-    "read-committed": "chaosctl.analysis.checks.isolation.levels:ReadCommitted",
-    "repeatable-read": "chaosctl.analysis.checks.isolation.levels:RepeatableRead",
-    "snapshot-isolation": "chaosctl.analysis.checks.isolation.levels:SnapshotIsolation",
-    "serializable": "chaosctl.analysis.checks.isolation.levels:Serializable",
-    "strong-session-read-uncommitted": "chaosctl.analysis.checks.isolation.levels:StrongSessionReadUncommitted",
-    "strong-session-read-committed": "chaosctl.analysis.checks.isolation.levels:StrongSessionReadCommitted",
-    "strong-session-snapshot-isolation": "chaosctl.analysis.checks.isolation.levels:StrongSessionSnapshotIsolation",
-    "strong-session-serializable": "chaosctl.analysis.checks.isolation.levels:StrongSessionSerializable",
-    "strong-snapshot-isolation": "chaosctl.analysis.checks.isolation.levels:StrongSnapshotIsolation",
-    "strict-serializable": "chaosctl.analysis.checks.isolation.levels:StrictSerializable",
+    "isolation": "chaosctl.analysis.checks.isolation.check:Isolation",
     "long-fork": "chaosctl.analysis.checks.isolation.long_fork:LongFork",
-    # A replicated account.
-    "acknowledged-kept": "chaosctl.analysis.checks.consistency.account:AcknowledgedKept",
-    "acknowledged-copied": "chaosctl.analysis.checks.consistency.account:AcknowledgedCopied",
-    "statement-order": "chaosctl.analysis.checks.consistency.account:StatementOrder",
-    "never-overdrawn": "chaosctl.analysis.checks.consistency.account:NeverOverdrawn",
-    # An eventually consistent shop.
-    "orders-kept": "chaosctl.analysis.checks.transactions.shop:OrdersKept",
-    "orders-settled": "chaosctl.analysis.checks.transactions.shop:OrdersSettled",
-    "sold-once": "chaosctl.analysis.checks.transactions.shop:SoldOnce",
-    "never-oversold": "chaosctl.analysis.checks.transactions.shop:NeverOversold",
-    "soft-state-bounded": "chaosctl.analysis.checks.transactions.soft_state:SoftStateBounded",
 }
 """The class of each check as "module:Class", by the name that experiments use."""
 
+CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
+    "lease": {
+        "leases-disjoint": "chaosctl.analysis.checks.consensus.leases:LeasesDisjoint",
+    },
+    "failure-detector": {
+        "strong-completeness": "chaosctl.analysis.checks.consensus.failure_detectors:StrongCompleteness",
+        "eventual-accuracy": "chaosctl.analysis.checks.consensus.failure_detectors:EventualAccuracy",
+    },
+    "paxos": {
+        "validity": "chaosctl.analysis.checks.consensus.safety:Validity",
+        "learned-is-chosen": "chaosctl.analysis.checks.consensus.safety:LearnedIsChosen",
+        "adoption": "chaosctl.analysis.checks.consensus.paxos:Adoption",
+    },
+    "raft": {
+        "log-matching": "chaosctl.analysis.checks.consensus.logs:LogMatching",
+    },
+    "two-phase-commit": {
+        "heuristics-told": "chaosctl.analysis.checks.transactions.atomic_commit:HeuristicsTold",
+    },
+    "tcc": {
+        "nothing-reserved": "chaosctl.analysis.checks.transactions.atomic_commit:NothingReserved",
+    },
+    "outbox": {
+        "reconciles-exactly": "chaosctl.analysis.checks.transactions.reconciliation:ReconcilesExactly",
+    },
+    "eventual": {
+        "convergence": "chaosctl.analysis.checks.consistency.replicas:Convergence",
+        "hints-delivered": "chaosctl.analysis.checks.consistency.hints:HintsDelivered",
+    },
+    "leader-workers": {
+        "no-task-lost": "chaosctl.analysis.checks.consensus.tasks:NoTaskLost",
+        "one-effect-a-task": "chaosctl.analysis.checks.consensus.tasks:OneEffectATask",
+        "obedience": "chaosctl.analysis.checks.consensus.tasks:Obedience",
+        "manual-means-manual": "chaosctl.analysis.checks.consensus.tasks:ManualMeansManual",
+        "one-leader-serves": "chaosctl.analysis.checks.consensus.tasks:OneLeaderServes",
+        "recovery-point": "chaosctl.analysis.checks.consensus.tasks:RecoveryPoint",
+    },
+    "split-brain": {
+        "acknowledged-kept": "chaosctl.analysis.checks.consistency.account:AcknowledgedKept",
+        "acknowledged-copied": "chaosctl.analysis.checks.consistency.account:AcknowledgedCopied",
+        "statement-order": "chaosctl.analysis.checks.consistency.account:StatementOrder",
+        "never-overdrawn": "chaosctl.analysis.checks.consistency.account:NeverOverdrawn",
+    },
+    "orders": {
+        "orders-kept": "chaosctl.analysis.checks.transactions.shop:OrdersKept",
+        "orders-settled": "chaosctl.analysis.checks.transactions.shop:OrdersSettled",
+        "sold-once": "chaosctl.analysis.checks.transactions.shop:SoldOnce",
+        "never-oversold": "chaosctl.analysis.checks.transactions.shop:NeverOversold",
+        "soft-state-bounded": "chaosctl.analysis.checks.transactions.soft_state:SoftStateBounded",
+    },
+}
+"""The checks that are written for one pattern. Only that pattern offers them, but any experiment may name them."""
+
+CLASSES = CHECKS | {name: check for checks in CHECKS_BY_PATTERN.values() for name, check in checks.items()}
 
 SESSION_CHECKS = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
 """The session guarantees, for registers and key-value stores."""
@@ -149,6 +157,16 @@ def load_check(name: str, model: "Model | None" = None) -> "Check":
     """
     if is_user_file(name):
         return cast("Check", registry.load_user_class(name, method="judge", attributes=["needs"])())
-    check_type = registry.load(CHECKS[name])
-    check = check_type() if model is None else check_type(model)
-    return cast("Check", check)
+    if name in LEVELS:
+        return cast("Check", registry.load(CHECKS["isolation"])(name))
+    check_type = registry.load(CLASSES[name])
+    return cast("Check", check_type() if model is None else check_type(model))
+
+
+def describe_check(name: str) -> str:
+    """Return the documentation of a built-in check or an isolation level, or "" for any other name."""
+    if name in LEVELS:
+        return LEVELS[name].meaning
+    if name not in CLASSES:
+        return ""
+    return inspect.getdoc(registry.load(CLASSES[name])) or ""

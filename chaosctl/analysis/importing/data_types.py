@@ -16,7 +16,7 @@ import msgspec
 from chaosctl.analysis.checks import QUEUE_CHECKS, SESSION_CHECKS
 from chaosctl.analysis.checks.consistency.model_choice import fits_model
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.checks.isolation.anomalies import LEVELS
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
 from chaosctl.analysis.checks.linearizability.lock_owners import has_named_owners
 from chaosctl.analysis.checks.linearizability.models import (
@@ -236,7 +236,7 @@ def _transaction_type(fits: CallsPredicate, more_checks: tuple[str, ...] = ()) -
     return DataType(
         operations=frozenset({"txn"}),
         fits=fits,
-        checks=(*LEVELS, *more_checks),
+        checks=("isolation", *LEVELS, *more_checks),
         default_checks=("strict-serializable",),
     )
 

@@ -97,10 +97,12 @@ def check_expect(scope: Scope) -> None:
     """Check the names of checks, the thresholds, and that excluding a runtime comes with a reason."""
     expect = scope.experiment.expect
     diagnostics = scope.diagnostics
+    own_checks = scope.catalogue.checks_by_pattern.get(scope.experiment.system.pattern or "", ())
+    offered = (*scope.catalogue.checks, *own_checks)
     for key in ("violates", "checks"):
         for number, name in enumerate(getattr(expect, key)):
-            if name not in scope.catalogue.checks:
-                diagnostics.add(("expect", key, number), unknown_name_text("check", name, scope.catalogue.checks))
+            if name not in scope.catalogue.all_checks:
+                diagnostics.add(("expect", key, number), unknown_name_text("check", name, offered))
     if expect.violates and expect.verdict != "fail" and not diagnostics.has_error_at("expect", "verdict"):
         diagnostics.add(("expect", "violates"), 'needs verdict = "fail".', at_key=True)
 

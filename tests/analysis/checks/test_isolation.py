@@ -14,7 +14,8 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.analysis.checks.isolation.anomalies import LEVELS, MEANINGS, SUFFIXES
+from chaosctl.analysis.checks.isolation.anomalies import MEANINGS, SUFFIXES
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.decide import judge_check

@@ -178,12 +178,12 @@ def test_the_json_verdict_includes_evidence():
     assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
 
-@pytest.mark.parametrize("name", list(checks.CHECKS))
+@pytest.mark.parametrize("name", list(checks.CLASSES))
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
     result = _judge(RecordingBuilder(), checks=[name])
     assert result.checks[name].result == Verdict.UNKNOWN
     assert "does not fit" not in result.checks[name].why
-    assert type(checks.load_check(name)).__doc__
+    assert checks.describe_check(name)
 
 
 # A busy machine.

@@ -1,12 +1,9 @@
-"""The isolation anomalies, and the levels that forbid them.
+"""The anomalies that isolation levels forbid.
 
 An *anomaly* is a pattern in a history that no serial execution produces. Most are cycles of dependencies between
 transactions, which `cycles` finds. The others show in a single read, such as one of a value that no transaction wrote.
-An *isolation level* is the set of anomalies that it forbids. The "strong" and "strict" levels also respect an order in
-time: that of each session (the transactions of one client process), or real time.
 
-The names G0 to G2 are from A. Adya, "Weak Consistency" (1999). Snapshot isolation follows A. Cerone and A. Gotsman
-(2016), and its session variants K. Daudjee and K. Salem (2006).
+The names G0 to G2 are from A. Adya, "Weak Consistency" (1999).
 
 Transactions here read single keys, and never search by a condition. So Adya's G2, which includes such searches, is the
 same as G2-item. By his definition G2-item also includes G-single and G-nonadjacent. We report the most specific name,
@@ -15,7 +12,8 @@ so a level that forbids G2-item lists all three.
 
 from dataclasses import dataclass
 
-from chaosctl.analysis.checks.isolation.graph import Edge, Order
+from chaosctl.analysis.checks.isolation.graph import Edge
+from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
 
 MEANINGS = {
@@ -36,38 +34,6 @@ MEANINGS = {
     "duplicate-elements": "a read returned an element twice that was appended once",
 }
 """The anomalies, most severe first. The name of a cycle may also have one of the SUFFIXES."""
-
-# The anomalies that each level forbids.
-READ_UNCOMMITTED = frozenset({"G0", "garbage-read", "duplicate-elements"})
-READ_COMMITTED = READ_UNCOMMITTED | {"G1a", "G1b", "G1c", "incompatible-order", "future-read", "dirty-update"}
-REPEATABLE_READ = READ_COMMITTED | {"G-single", "G-nonadjacent", "G2-item", "lost-update"}
-SNAPSHOT_ISOLATION = READ_COMMITTED | {"internal", "G-single", "G-nonadjacent", "G-SI", "lost-update"}
-# Without searches by a condition there are no phantoms, so repeatable read already forbids every cycle.
-SERIALIZABLE = REPEATABLE_READ | {"internal"}
-
-
-@dataclass(frozen=True)
-class Level:
-    """An isolation level: the anomalies that it forbids, and the order in time that it respects."""
-
-    forbids: frozenset[str]
-    order: Order = Order.NONE
-
-
-LEVELS = {
-    "read-uncommitted": Level(READ_UNCOMMITTED),
-    "read-committed": Level(READ_COMMITTED),
-    "repeatable-read": Level(REPEATABLE_READ),
-    "snapshot-isolation": Level(SNAPSHOT_ISOLATION),
-    "serializable": Level(SERIALIZABLE),
-    "strong-session-read-uncommitted": Level(READ_UNCOMMITTED, Order.PROCESS),
-    "strong-session-read-committed": Level(READ_COMMITTED, Order.PROCESS),
-    "strong-session-snapshot-isolation": Level(SNAPSHOT_ISOLATION, Order.PROCESS),
-    "strong-session-serializable": Level(SERIALIZABLE, Order.PROCESS),
-    "strong-snapshot-isolation": Level(SNAPSHOT_ISOLATION, Order.REALTIME),
-    "strict-serializable": Level(SERIALIZABLE, Order.REALTIME),
-}
-"""The levels, by the name of their check."""
 
 ORDER_PHRASES = {Order.PROCESS: "in the same session", Order.REALTIME: "in real time"}
 """How `Anomaly.meaning` names the order in time that a cycle relies on."""

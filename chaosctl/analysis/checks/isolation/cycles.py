@@ -18,8 +18,9 @@ budget. It goes on until it has at least one cycle, so the budget never changes 
 from dataclasses import dataclass
 from itertools import pairwise
 
-from chaosctl.analysis.checks.isolation.anomalies import SUFFIXES, Anomaly, Level
-from chaosctl.analysis.checks.isolation.graph import IS_RW, RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, Order, View
+from chaosctl.analysis.checks.isolation.anomalies import SUFFIXES, Anomaly
+from chaosctl.analysis.checks.isolation.graph import IS_RW, RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, View
+from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.paths import PathFinder
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
 from chaosctl.analysis.checks.isolation.write_conflicts import is_lost_update

@@ -17,6 +17,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.isolation.digraph import Adjacency, strongly_connected
+from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import Txn, TxnNumber
 from chaosctl.analysis.history.records import END_OF_TIME
 
@@ -40,14 +41,6 @@ class EdgeKind(IntEnum):
     """An rw edge between two writers of one key. Under snapshot isolation, a must have ended before b began."""
     ORDER = 8
     """Session order or real-time order. It appears only in paths."""
-
-
-class Order(IntEnum):
-    """The order in time that an isolation level respects. Each one includes the one before."""
-
-    NONE = 0
-    PROCESS = 1
-    REALTIME = 2
 
 
 MAX_EDGES_PER_KEY = 3_000_000

@@ -1,258 +1,77 @@
-"""The checks for isolation levels, from `read-uncommitted` to `strict-serializable`.
+"""The isolation levels, each as the set of anomalies that it forbids. `anomalies` defines their names, such as G0.
 
-All work alike. They infer from the reads which transaction must come before which: the dependency graph. Then they
-find the *anomalies* that the level forbids, most of which are cycles in this graph, and report the smallest example of
-each. A history without anomalies passes only if its reads gave the check something to compare.
-
-The docstrings of the levels are shown to users. `anomalies` defines the names in them, such as G0. PL-1 to PL-3 are the
-levels of A. Adya, "Weak Consistency" (1999). A *session* is the sequence of transactions of one client process. A
-transaction is *indeterminate* if its client got no answer.
+PL-1 to PL-3 are the levels of A. Adya, "Weak Consistency" (1999). Snapshot isolation follows A. Cerone and A. Gotsman
+(2016), and its session variants K. Daudjee and K. Salem (2006). The "strong" and "strict" levels also respect an order
+in time: that of each session (the transactions of one client process), or real time.
 """
 
-from collections.abc import Callable
-from typing import ClassVar
-
-from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.checks.isolation.anomalies import LEVELS, Anomaly, Level
-from chaosctl.analysis.checks.isolation.cycles import cycles_of
-from chaosctl.analysis.checks.isolation.graph import IS_RW, Edge, EdgeKind
-from chaosctl.analysis.checks.isolation.inference import Inference, explain_edge
-from chaosctl.analysis.checks.isolation.list_append import ListAppend
-from chaosctl.analysis.checks.isolation.rw_register import RwRegister
-from chaosctl.analysis.checks.isolation.saturation import MAX_SATURATED_TXNS
-from chaosctl.analysis.checks.isolation.txns import (
-    InvalidHistory,
-    Key,
-    Txn,
-    TxnNumber,
-    data_type_of,
-    micro_ops_text,
-    txns_of,
-)
-from chaosctl.analysis.checks.isolation.write_conflicts import link_conflicts
-from chaosctl.analysis.checks.sentences import caller_name
-from chaosctl.analysis.history.files.findings import Cycle, CycleStep
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Verdict, passed, untested
-
-MAX_EXPLAINED_ANOMALIES = 5
-"""A report gives an example of this many anomalies, and only names the others."""
-
-MAX_SHOWN_TXNS = 12
-"""An example lists at most this many transactions, and as many edges."""
-
-OUTCOME_NOTES = {"ok": "", "info": " (no answer)", "fail": " (failed)"}
-"""What a report adds after a transaction, by its outcome."""
-
-
-class Isolation:
-    """What the checks of all levels do. Each subclass only names its level."""
-
-    needs: ClassVar[tuple[str, ...]] = ("f:txn", "complete")
-    level_name: ClassVar[str]
-    """A key of LEVELS."""
-
-    def judge(self, recording: Recording) -> CheckResult:
-        try:
-            return self._judge(recording)
-        except InvalidHistory as error:
-            return untested(str(error))
-
-    def _judge(self, recording: Recording) -> CheckResult:
-        level = LEVELS[self.level_name]
-        txns = txns_of(recording)
-        inference = _infer(txns, level, recording.info.initial_value)
-        if "G-SI" in level.forbids:  # Snapshot isolation: two writers of one key must not overlap.
-            link_conflicts(inference.graph)
-        anomalies = [anomaly for anomaly in inference.anomalies if anomaly.name in level.forbids]
-        anomalies += cycles_of(inference.graph, level)
-        if anomalies:
-            return _report_anomalies(inference, anomalies)
-        return self._judge_without_anomalies(recording, inference)
-
-    def _judge_without_anomalies(self, recording: Recording, inference: Inference) -> CheckResult:
-        """Pass, unless the history could not have shown an anomaly or the graph lacks some of its edges."""
-        committed = sum(txn.outcome == "ok" for txn in inference.txns)
-        edge_count = sum(map(len, inference.graph.outgoing))
-        if not inference.read_count:
-            why = "No transaction read a key that it had not written itself. Add such reads."
-            return too_few_operations(recording, why)
-        if not edge_count:
-            why = "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
-            return too_few_operations(recording, why)
-        if inference.has_dropped_edges:
-            return untested("Too many transactions overwrote values of the same key. Use more keys.")
-
-        why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level_name} forbids."
-        if inference.is_too_large_to_saturate:
-            why += f" Anomalies that follow from several reads are sought in {MAX_SATURATED_TXNS} transactions at most."
-        return passed(why, transactions=committed, dependencies=edge_count)
-
-
-class ReadUncommitted(Isolation):
-    """No write cycle (G0): writes to several keys take effect in one order (PL-1).
-
-    Transactions read only values that a transaction wrote.
-
-    A transaction is a list of ["r", key, value] and ["append", key, element], or of ["r", ...] and ["w", key, value].
-    Each element or value is written to a key only once. An indeterminate transaction counts if another one read a value
-    of it. Lists show the order of all writes. Registers show only a part of it, so the check finds less.
-    """
-
-    level_name = "read-uncommitted"
-
-
-class ReadCommitted(Isolation):
-    """No reads of aborted (G1a) or intermediate values (G1b), and no circular information flow (G1c): PL-2."""
-
-    level_name = "read-committed"
-
-
-class RepeatableRead(Isolation):
-    """Read committed, and no cycle of reads and writes of keys (G-single, G2-item, lost update): PL-2.99."""
-
-    level_name = "repeatable-read"
-
-
-class SnapshotIsolation(Isolation):
-    """Every transaction reads one snapshot. Of two that write the same key at once, one fails.
-
-    Write skew (G2-item) is allowed. Read skew (G-single), lost updates, G-nonadjacent, and transactions that miss their
-    own writes (internal) are not.
-
-    For up to 5,000 transactions on registers, the check infers more about the order of writes, as `serializable` does.
-    """
-
-    level_name = "snapshot-isolation"
-
-
-class Serializable(Isolation):
-    """All transactions fit one order, one after another: PL-3.
-
-    For up to 5,000 transactions on registers, the check also uses this: no write can lie between a write and its read.
-    """
-
-    level_name = "serializable"
-
-
-class StrongSessionReadUncommitted(Isolation):
-    """Read uncommitted, and the writes of each session keep their order (G0-process)."""
-
-    level_name = "strong-session-read-uncommitted"
-
-
-class StrongSessionReadCommitted(Isolation):
-    """Read committed, in an order that respects each session (G1c-process)."""
-
-    level_name = "strong-session-read-committed"
-
-
-class StrongSessionSnapshotIsolation(Isolation):
-    """Snapshot isolation, and a session sees its own writes and earlier reads (G-single-process)."""
-
-    level_name = "strong-session-snapshot-isolation"
-
-
-class StrongSessionSerializable(Isolation):
-    """Serializable, in an order that respects each session (G2-item-process)."""
-
-    level_name = "strong-session-serializable"
-
-
-class StrongSnapshotIsolation(Isolation):
-    """Snapshot isolation, and every transaction sees all that ended before it (G-single-realtime)."""
-
-    level_name = "strong-snapshot-isolation"
-
-
-class StrictSerializable(Isolation):
-    """Serializable, in an order that respects real time (G2-item-realtime): PL-SS."""
-
-    level_name = "strict-serializable"
-
-
-def _infer(txns: list[Txn], level: Level, initial_value_of: Callable[[Key], object]) -> Inference:
-    """Infer dependencies. Raises InvalidHistory."""
-    if data_type_of(txns) == "list-append":
-        return ListAppend(txns, initial_value_of, level)
-    return RwRegister(txns, initial_value_of, level)
-
-
-# The report of a violation.
-
-
-def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
-    """Report the smallest example of each anomaly, and attach the most severe cycle for the drawing."""
-    by_name: dict[str, list[Anomaly]] = {}
-    for anomaly in anomalies:
-        by_name.setdefault(anomaly.name, []).append(anomaly)
-    examples = [min(group, key=lambda anomaly: (len(anomaly.txns), anomaly.txns)) for group in by_name.values()]
-    examples.sort(key=lambda anomaly: anomaly.severity)
-
-    worst, *others = examples
-    evidence = _evidence(inference, worst)
-    for anomaly in examples[1:MAX_EXPLAINED_ANOMALIES]:
-        evidence += [Evidence(f"{anomaly.name}: {anomaly.meaning}"), *_evidence(inference, anomaly)]
-    why = f"{worst.name}: {worst.meaning}."
-    if others:
-        why += f" Also: {', '.join(anomaly.name for anomaly in others)}."
-
-    counts = {name: len(group) for name, group in by_name.items()}
-    worst_cycle = next((anomaly for anomaly in examples if anomaly.edges), None)
-    cycle = None if worst_cycle is None else _cycle_diagram(inference, worst_cycle)
-    return CheckResult(Verdict.FAIL, why, evidence, counts, cycle=cycle)
-
-
-def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
-    """Describe an anomaly: its transactions, and the reason for each edge."""
-    names = _short_names(anomaly)
-    evidence = []
-    for number, name in list(names.items())[:MAX_SHOWN_TXNS]:
-        call = inference.txns[number].call
-        text = f"{name} is {caller_name(call)}: {micro_ops_text(call.last.value)}{OUTCOME_NOTES[call.outcome]}"
-        evidence.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
-
-    # The lines of an anomaly name transactions by number. If transaction 57 comes first here, "{T57}" becomes "T1".
-    placeholders = {f"T{number}": name for number, name in names.items()}
-    evidence += [Evidence(line.format_map(placeholders)) for line in anomaly.lines]
-
-    for edge in anomaly.edges[:MAX_SHOWN_TXNS]:
-        order = f"{names[edge.before]} < {names[edge.after]}"
-        evidence.append(Evidence(f"{order} ({_edge_label(edge.kind)}): {_edge_reason(inference, edge, names)}"))
-    return evidence
-
-
-def _cycle_diagram(inference: Inference, anomaly: Anomaly) -> Cycle:
-    """Return the data for the drawing, which names each transaction by the row of its invocation."""
-    names = _short_names(anomaly)
-    steps = [
-        CycleStep(
-            before=inference.txns[edge.before].begin_row,
-            after=inference.txns[edge.after].begin_row,
-            kind=_edge_label(edge.kind),
-            why=_edge_reason(inference, edge, names),
-        )
-        for edge in anomaly.edges
-    ]
-    return Cycle(name=anomaly.name, meaning=anomaly.meaning, steps=steps)
-
-
-def _short_names(anomaly: Anomaly) -> dict[TxnNumber, str]:
-    """Name the transactions of an anomaly T1, T2 and so on."""
-    distinct = dict.fromkeys(anomaly.txns)
-    return {number: f"T{position}" for position, number in enumerate(distinct, start=1)}
-
-
-def _edge_reason(inference: Inference, edge: Edge, names: dict[TxnNumber, str]) -> str:
-    """Return the sentence that says why one transaction must come before the other, with their short names."""
-    return explain_edge(inference, edge).format(a=names[edge.before], b=names[edge.after])
-
-
-def _edge_label(kind: EdgeKind) -> str:
-    """Return ww, wr, rw or time."""
-    if kind is EdgeKind.ORDER:
-        return "time"
-    if kind is EdgeKind.CONFLICT or IS_RW[kind]:
-        return "rw"
-    return "wr" if kind is EdgeKind.WR else "ww"
+from dataclasses import dataclass
+from enum import IntEnum
+
+READ_UNCOMMITTED = frozenset({"G0", "garbage-read", "duplicate-elements"})
+READ_COMMITTED = READ_UNCOMMITTED | {"G1a", "G1b", "G1c", "incompatible-order", "future-read", "dirty-update"}
+REPEATABLE_READ = READ_COMMITTED | {"G-single", "G-nonadjacent", "G2-item", "lost-update"}
+SNAPSHOT_ISOLATION = READ_COMMITTED | {"internal", "G-single", "G-nonadjacent", "G-SI", "lost-update"}
+# Without searches by a condition there are no phantoms, so repeatable read already forbids every cycle.
+SERIALIZABLE = REPEATABLE_READ | {"internal"}
+
+
+class Order(IntEnum):
+    """The order in time that an isolation level respects. Each one includes the one before."""
+
+    NONE = 0
+    PROCESS = 1
+    REALTIME = 2
+
+
+@dataclass(frozen=True)
+class Level:
+    """What a level promises, the anomalies that it forbids, and the order in time that it respects."""
+
+    meaning: str
+    forbids: frozenset[str]
+    order: Order = Order.NONE
+
+
+LEVELS = {
+    "read-uncommitted": Level(
+        "No write cycle (G0): writes to several keys take effect in one order (PL-1).", READ_UNCOMMITTED
+    ),
+    "read-committed": Level(
+        "No reads of aborted (G1a) or intermediate values (G1b), and no circular information flow (G1c): PL-2.",
+        READ_COMMITTED,
+    ),
+    "repeatable-read": Level(
+        "Read committed, and no cycle of reads and writes of keys (G-single, G2-item, lost update): PL-2.99.",
+        REPEATABLE_READ,
+    ),
+    "snapshot-isolation": Level(
+        "Every transaction reads one snapshot. Of two that write the same key at once, one fails.", SNAPSHOT_ISOLATION
+    ),
+    "serializable": Level("All transactions fit one order, one after another: PL-3.", SERIALIZABLE),
+    "strong-session-read-uncommitted": Level(
+        "Read uncommitted, and the writes of each session keep their order (G0-process).",
+        READ_UNCOMMITTED,
+        Order.PROCESS,
+    ),
+    "strong-session-read-committed": Level(
+        "Read committed, in an order that respects each session (G1c-process).", READ_COMMITTED, Order.PROCESS
+    ),
+    "strong-session-snapshot-isolation": Level(
+        "Snapshot isolation, and a session sees its own writes and earlier reads (G-single-process).",
+        SNAPSHOT_ISOLATION,
+        Order.PROCESS,
+    ),
+    "strong-session-serializable": Level(
+        "Serializable, in an order that respects each session (G2-item-process).", SERIALIZABLE, Order.PROCESS
+    ),
+    "strong-snapshot-isolation": Level(
+        "Snapshot isolation, and every transaction sees all that ended before it (G-single-realtime).",
+        SNAPSHOT_ISOLATION,
+        Order.REALTIME,
+    ),
+    "strict-serializable": Level(
+        "Serializable, in an order that respects real time (G2-item-realtime): PL-SS.", SERIALIZABLE, Order.REALTIME
+    ),
+}
+"""The levels by name. Wherever a check is named, such a name means `isolation` at that level."""

@@ -18,7 +18,8 @@ So the search remembers where the visited suffix begins, and takes linear time.
 from bisect import bisect_right
 from collections import defaultdict, deque
 
-from chaosctl.analysis.checks.isolation.graph import IS_RW, KIND_BITS, KIND_MASK, EdgeKind, Order, View
+from chaosctl.analysis.checks.isolation.graph import IS_RW, KIND_BITS, KIND_MASK, EdgeKind, View
+from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
 from chaosctl.analysis.history.records import END_OF_TIME
 

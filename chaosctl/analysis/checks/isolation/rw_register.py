@@ -21,9 +21,10 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 from chaosctl.analysis.checks.evidence import value_text
-from chaosctl.analysis.checks.isolation.anomalies import Anomaly, Level
-from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph, Order
+from chaosctl.analysis.checks.isolation.anomalies import Anomaly
+from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph
 from chaosctl.analysis.checks.isolation.inference import quote
+from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.saturation import (
     MAX_SATURATED_TXNS,
     WW_RW_KINDS,

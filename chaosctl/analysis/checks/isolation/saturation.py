@@ -23,7 +23,8 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.isolation.digraph import reachability
-from chaosctl.analysis.checks.isolation.graph import RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, Order, View
+from chaosctl.analysis.checks.isolation.graph import RW_KINDS, WW_KINDS, Edge, EdgeKind, Graph, View
+from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.txns import Key, TxnNumber
 
 MAX_SATURATED_TXNS = 5_000

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.isolation.graph import Order
+from chaosctl.analysis.checks.isolation.levels import Order
 from chaosctl.analysis.checks.isolation.saturation import Version
 from chaosctl.analysis.checks.isolation.txns import Txn, TxnNumber
 from chaosctl.analysis.history.records import END_OF_TIME
