@@ -1,3 +1,9 @@
+from chaosctl.analysis.checks.needs import CompleteRun as CompleteRun
+from chaosctl.analysis.checks.needs import KnownQuorum as KnownQuorum
+from chaosctl.analysis.checks.needs import MessageLog as MessageLog
+from chaosctl.analysis.checks.needs import Reported as Reported
+from chaosctl.analysis.checks.needs import Sent as Sent
+from chaosctl.analysis.checks.needs import Succeeded as Succeeded
 from chaosctl.analysis.history.files.measurements import MeasuredValue as MeasuredValue
 from chaosctl.analysis.history.recording import Recording as Recording
 from chaosctl.analysis.history.records import Operation as Operation

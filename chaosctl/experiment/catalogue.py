@@ -8,15 +8,21 @@ That keeps `chaosctl validate` quick: it imports only what a file uses.
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from itertools import chain
-from typing import Any
+from typing import Any, Protocol
 
 from chaosctl.experiment.model import FaultTable
-from chaosctl.experiment.validation.metric_needs import MetricNeed
 from chaosctl.node.pattern import Pattern
 from chaosctl.support.user_code import UserCode
 
 SystemClass = type[Any]
 """A subclass of `systems.system.System`. That package is above this one, so the class cannot be imported here."""
+
+
+class MetricNeed(Protocol):
+    """What an experiment must have so that its runs can show a metric."""
+
+    def why_unmet(self, scope: Any) -> str | None:
+        """Return what the experiment of a `Scope` lacks, as a clause, or None if it lacks nothing."""
 
 
 @dataclass(frozen=True)

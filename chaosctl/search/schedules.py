@@ -20,6 +20,7 @@ from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
 from chaosctl.analysis.checks import load_check
+from chaosctl.analysis.checks.needs import MessageLog
 from chaosctl.analysis.history.event_types.runner import PointReached, Ready
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow, MessageRow
@@ -143,7 +144,8 @@ def try_schedule(job: ScheduleJob) -> ScheduleResult:
     faulty = with_schedule(experiment, job.schedule, durations)
     plan = make_plan(faulty, job.seed)
     needs_sites = job.occurrences > 0
-    needs_messages = needs_sites or any("messages" in load_check(name).needs for name in plan.subject.check_names)
+    needs = [need for name in plan.subject.check_names for need in load_check(name).needs]
+    needs_messages = needs_sites or any(isinstance(need, MessageLog) for need in needs)
 
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_sites)

@@ -151,6 +151,15 @@ def test_an_invalid_file_is_bad_input(repository, code, message):
         simulate(repository / "ids.toml")
 
 
+@pytest.mark.parametrize("needs", ['("ok:generate",)', "(Succeeded,)", 'Succeeded("generate")'])
+def test_needs_of_the_wrong_type_are_bad_input(repository, needs):
+    write_with_sibling(repository, FIXED_IDS.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
+    check = repository / "ids_grow.py"
+    check.write_text(check.read_text().replace('(Succeeded("generate"),)', needs))
+    with pytest.raises(chaosctl.BadInput, match="`needs` must be a tuple"):
+        simulate(repository / "ids.toml")
+
+
 # A pattern that replicates in the background, and a workload for it.
 
 GOSSIP_PATTERN = """

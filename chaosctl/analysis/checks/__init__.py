@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, cast
 
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.support import registry
+from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import is_user_file
 
 if TYPE_CHECKING:
@@ -156,7 +157,10 @@ def load_check(name: str, model: "Model | None" = None) -> "Check":
     Only OBJECT_CHECKS and QUEUE_CHECKS take a `model`.
     """
     if is_user_file(name):
-        return cast("Check", registry.load_user_class(name, method="judge", attributes=["needs"])())
+        check = registry.load_user_class(name, method="judge", attributes=["needs"])()
+        if not isinstance(check.needs, tuple | list) or not all(map(_is_need, check.needs)):
+            raise BadInput(f'{name}: `needs` must be a tuple such as (Succeeded("read"), CompleteRun()), or ().')
+        return cast("Check", check)
     if name in LEVELS:
         return cast("Check", registry.load(CHECKS["isolation"])(name))
     check_type = registry.load(CLASSES[name])
@@ -170,3 +174,8 @@ def describe_check(name: str) -> str:
     if name not in CLASSES:
         return ""
     return inspect.getdoc(registry.load(CLASSES[name])) or ""
+
+
+def _is_need(value: object) -> bool:
+    """Return whether this is a `Need`. A class without its parentheses has the method too, but cannot be asked."""
+    return hasattr(value, "unmet_in") and not isinstance(value, type)

@@ -3,7 +3,7 @@
 A check reads the recording of a run, and returns one of the four results in `verdict.result`:
 
     class NoNegativeReads:
-        needs = ("ok:read",)
+        needs = (Succeeded("read"),)
 
         def judge(self, recording):
             reads = successful_calls(recording, "read")
@@ -20,6 +20,7 @@ and `untested` if the recording cannot decide. The functions here refer to the e
 
 from typing import ClassVar, Protocol
 
+from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.recording import Recording
@@ -42,14 +43,8 @@ class Check(Protocol):
     A check may also have a `rank` (see `Rank`), which decides how early reports show its failure.
     """
 
-    needs: ClassVar[tuple[str, ...]]
-    """What the recording must have. Otherwise the result is unknown, and `judge` is not called.
-
-    - "operations", "messages": at least one of them.
-    - "events:NAME", "f:NAME", "ok:NAME": such an event, operation or successful operation. "A|B" accepts either name.
-    - "quorum": the system declares its quorum size.
-    - "complete": the run was not cut short. A check that fails because something is absent needs this.
-    """
+    needs: ClassVar[tuple[Need, ...]]
+    """What the recording must have. Otherwise the result is unknown, and `judge` is not called."""
 
     def judge(self, recording: Recording) -> CheckResult:
         """Return one of the results in `verdict.result`. If this raises an exception, the result is unknown."""

@@ -10,7 +10,7 @@ from typing import ClassVar
 from chaosctl.analysis.history.calls import calls_of, successful_calls
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class ConflictingWrites:
@@ -20,7 +20,7 @@ class ConflictingWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("account",)),)
+    needs = (AnyOf(workloads=("account",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no entry was acknowledged."""
@@ -40,7 +40,7 @@ class Overdrawn:
     unit: ClassVar[str] = "money"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("account",)),)
+    needs = (AnyOf(workloads=("account",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the amount; nothing if the opening balance is unknown."""

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.event_types.consensus import (
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 _SlotBallot = tuple[int, Ballot]
 """A slot and a ballot in it. Multi-Paxos uses the same ballot for many slots."""
@@ -35,7 +35,7 @@ class PrematureBeliefs:
     unit: ClassVar[str] = "beliefs"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("proposed",)),)
+    needs = (AnyOf(events=("proposed",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing without a quorum or a learned value."""
@@ -64,7 +64,7 @@ class BallotsWasted:
     unit: ClassVar[str] = "ballots"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("proposed",)),)
+    needs = (AnyOf(events=("proposed",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no decision names its ballot. Samples are decided slots."""

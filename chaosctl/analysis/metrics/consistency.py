@@ -32,7 +32,7 @@ from chaosctl.analysis.metrics.metric import (
     counts_by_phase,
     shares_by_phase,
 )
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 WORKLOADS_WITH_FINAL_READS = tuple(COMPARE_BY_WORKLOAD)
 
@@ -51,9 +51,7 @@ class LostWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (
-        AnyOf(workloads=(*WORKLOADS_WITH_FINAL_READS, "application"), events=("message_acknowledged",)),
-    )
+    needs = (AnyOf(workloads=(*WORKLOADS_WITH_FINAL_READS, "application"), events=("message_acknowledged",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no final read was answered."""
@@ -70,7 +68,7 @@ class StaleReads:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side")
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS),)
+    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
@@ -95,7 +93,7 @@ class Siblings:
     unit: ClassVar[str] = "values"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("key-value",)),)
+    needs = (AnyOf(workloads=("key-value",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the highest number for each phase in which a read returned a value."""

@@ -28,8 +28,8 @@ from chaosctl.analysis.metrics.metric import (
     Observed,
     longest_duration,
 )
+from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
 
 
 class ConvergenceTime:
@@ -46,7 +46,7 @@ class ConvergenceTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)),)
+    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time per phase; nothing if no write could be observed."""

@@ -14,7 +14,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
-from chaosctl.experiment.validation.metric_needs import Feature, MetricNeed
+from chaosctl.analysis.metrics.needs import ELECTION_MESSAGES, MESSAGES, PATTERN
 
 
 class MessagesPerOperation:
@@ -23,7 +23,7 @@ class MessagesPerOperation:
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.MESSAGES,)
+    needs = (MESSAGES,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing without a message log."""
@@ -37,7 +37,7 @@ class SyncsPerOperation:
     unit: ClassVar[str] = "syncs"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.PATTERN,)
+    needs = (PATTERN,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
@@ -60,7 +60,7 @@ class MessagesPerElection:
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.ELECTION_MESSAGES,)
+    needs = (ELECTION_MESSAGES,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""

@@ -14,7 +14,7 @@ from chaosctl.analysis.history.leadership import LeaderTerm, known_until_ns, lea
 from chaosctl.analysis.history.phases import ALL, FaultPeriod
 from chaosctl.analysis.history.spans import Span, intersect_spans, total_length_ns
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
-from chaosctl.experiment.validation.metric_needs import Feature, MetricNeed
+from chaosctl.analysis.metrics.needs import LEADER, PARTITION
 from chaosctl.support.units import NS_PER_S
 
 
@@ -24,7 +24,7 @@ class Elections:
     unit: ClassVar[str] = "elections"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER,)
+    needs = (LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase, from the start of the workload to the end of the grace period."""
@@ -40,7 +40,7 @@ class DualLeaderTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER,)
+    needs = (LEADER,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the total per phase. `all` includes the grace period. A leader that cannot be asked is left out."""
@@ -79,7 +79,7 @@ class LeaderConvergenceTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER, Feature.PARTITION)
+    needs = (LEADER, PARTITION)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no partition ended."""

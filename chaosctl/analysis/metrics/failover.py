@@ -23,7 +23,7 @@ from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.history.spans import clip_span
 from chaosctl.analysis.history.suspicions import watches_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, longest_duration
-from chaosctl.experiment.validation.metric_needs import AnyOf, Feature, MetricNeed
+from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
 from chaosctl.support.units import NS_PER_S
 
 SILENCING_FAULTS = ("crash", "pause", "partition")
@@ -40,7 +40,7 @@ class DetectTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.FAULT, AnyOf(events=("suspected", "election_started")))
+    needs = (FAULT, AnyOf(events=("suspected", "election_started")))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
@@ -61,7 +61,7 @@ class TakeoverTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.LEADER, Feature.FAULT)
+    needs = (LEADER, FAULT)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""

@@ -15,7 +15,7 @@ from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
 from chaosctl.analysis.history.suspicions import watches_of
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
-from chaosctl.experiment.validation.metric_needs import AnyOf, Feature, MetricNeed
+from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
 from chaosctl.support.units import NS_PER_S
 
 
@@ -25,7 +25,7 @@ class MistakeRate:
     unit: ClassVar[str] = "1/s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.PATTERN, AnyOf(workloads=("suspects",)))
+    needs = (PATTERN, AnyOf(workloads=("suspects",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate per phase; nothing without monitors."""
@@ -45,7 +45,7 @@ class QueryAccuracy:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "higher"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.PATTERN, AnyOf(workloads=("suspects",)))
+    needs = (PATTERN, AnyOf(workloads=("suspects",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share per phase; nothing without monitors."""

@@ -12,7 +12,7 @@ from chaosctl.analysis.history.event_types.elections import WorkWritten
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed, counts_by_phase
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class FencedWrites:
@@ -21,7 +21,7 @@ class FencedWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("fenced",)))
+    needs = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("fenced",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no write reached the resource."""
@@ -36,7 +36,7 @@ class DamagingWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("written",)))
+    needs = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("written",)))
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return per phase how many writes followed one with a higher fencing token."""

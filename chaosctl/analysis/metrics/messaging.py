@@ -14,7 +14,7 @@ from chaosctl.analysis.history.event_types.transactions import DeadLettered, Par
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed, counts_by_phase
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class Redeliveries:
@@ -23,7 +23,7 @@ class Redeliveries:
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("redelivered",)),)
+    needs = (AnyOf(events=("redelivered",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no message was stored."""
@@ -41,7 +41,7 @@ class DuplicatesAbsorbed:
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = ""
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("absorbed",)),)
+    needs = (AnyOf(events=("absorbed",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing without transactions."""
@@ -57,7 +57,7 @@ class DeadLetters:
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("message_stored",)),)
+    needs = (AnyOf(events=("message_stored",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no message was stored."""

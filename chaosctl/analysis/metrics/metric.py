@@ -46,7 +46,7 @@ class Metric(Protocol):
 
     Three more class attributes are optional:
 
-    - `needs`: what an experiment must have for this metric, such as a leader (see `MetricNeed`).
+    - `needs`: what an experiment must have for this metric, such as a leader (see needs.py).
     - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
     - `depends_on_time`: False if a slow machine cannot make the value worse in a correct system, as with lost writes.
 

@@ -24,7 +24,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span, clip_span
 from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
-from chaosctl.experiment.validation.metric_needs import Feature, MetricNeed
+from chaosctl.analysis.metrics.needs import FAULT
 from chaosctl.support.units import NS_PER_S
 
 
@@ -70,7 +70,7 @@ class RecoveryTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (Feature.FAULT,)
+    needs = (FAULT,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; no value without faults."""

@@ -10,7 +10,7 @@ from chaosctl.analysis.history.event_types.business import TaskStarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed, counts_by_phase
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class TasksRepeated:
@@ -19,7 +19,7 @@ class TasksRepeated:
     unit: ClassVar[str] = "runs"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("started",)),)
+    needs = (AnyOf(events=("started",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no task was started."""
@@ -39,7 +39,7 @@ class TasksRecovered:
     unit: ClassVar[str] = "tasks"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("recovered",)),)
+    needs = (AnyOf(events=("recovered",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing in a run without tasks or promotions."""

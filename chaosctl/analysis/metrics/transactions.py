@@ -23,7 +23,7 @@ from chaosctl.analysis.metrics.metric import (
     Observed,
     longest_duration,
 )
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.support.units import NS_PER_S
 
 UNKNOWN_CAUSE = "untold"
@@ -52,7 +52,7 @@ class InDoubtTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("node",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
+    needs = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time overall and per node; nothing if no transaction was prepared."""
@@ -99,7 +99,7 @@ class AbortRate:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("decided",)),)
+    needs = (AnyOf(events=("decided",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with decisions, and one for each cause that occurred."""

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.transactions import transactions_of, transfer_id_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observation, Observed, shares_by_phase
-from chaosctl.experiment.validation.metric_needs import AnyOf, MetricNeed
+from chaosctl.analysis.metrics.needs import AnyOf
 
 
 class FracturedReads:
@@ -36,7 +36,7 @@ class FracturedReads:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
+    needs = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""
@@ -55,7 +55,7 @@ class DirtyReads:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs: ClassVar[tuple[MetricNeed, ...]] = (AnyOf(events=("prepared",)),)
+    needs = (AnyOf(events=("prepared",)),)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""

@@ -23,7 +23,6 @@ from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
-from chaosctl.analysis.verdict.needs import check_needs
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import ExpectTable
@@ -116,8 +115,9 @@ def _run_checks(recording: Recording, expect: ExpectTable, check_names: Sequence
 def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
     """Run one check. `must_fail` is set if the experiment expects this check to fail."""
     check = load_check(name, model)
-    if unmet_need := check_needs(recording, check.needs):
-        return unmet_need
+    for need in check.needs:
+        if unknown := need.unmet_in(recording):
+            return unknown
     try:
         result = check.judge(recording)
     except Exception as error:

@@ -7,12 +7,12 @@ ask `has_error_at`, so that one mistake gives only one message.
 
 import re
 
-from chaosctl.experiment.model import Threshold, is_client
+from chaosctl.experiment.model import is_client
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.measurable import threshold_errors
 from chaosctl.experiment.validation.options import reject_dates
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope
+from chaosctl.experiment.validation.thresholds import check_threshold
 from chaosctl.experiment.values import duration_text
 from chaosctl.support.user_code import is_user_file
 
@@ -112,7 +112,7 @@ def check_expect(scope: Scope) -> None:
         diagnostics.add(("expect", "runtimes"), "needs `why`: the reason why the other runtime is excluded.")
 
     for number, threshold in enumerate(expect.thresholds):
-        _check_threshold(scope, threshold, ("expect", "thresholds", number))
+        check_threshold(scope, threshold, ("expect", "thresholds", number))
 
 
 # The parts of `[system]`.
@@ -275,23 +275,3 @@ def _check_script(scope: Scope) -> None:
         if step.f is not None:  # `f` names the operation, as in Jepsen's histories.
             scope.check_operation(step.f, (*path, "f"))
         reject_dates(step.value, (*path, "value"), diagnostics)
-
-
-def _check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
-    """Check that a threshold has consistent bounds, and selects a value that this experiment can measure."""
-    diagnostics = scope.diagnostics
-    metrics = scope.catalogue.dimensions_by_metric()
-    if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
-        diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
-    if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:
-        diagnostics.add((*path, "min"), f"min is above max ({threshold.max:g}).")
-
-    if threshold.metric is None:
-        return
-    if threshold.metric not in metrics:
-        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, sorted(metrics)))
-        return
-    if threshold.f is not None and "f" in metrics[threshold.metric]:
-        scope.check_operation(threshold.f, (*path, "f"))
-    for key, reason in threshold_errors(scope, threshold).items():
-        diagnostics.add((*path, key), reason)

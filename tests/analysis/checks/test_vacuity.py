@@ -10,9 +10,9 @@ recorded.
 
 import pytest
 
+from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, MessageLog, Reported, Sent, Succeeded
 from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.analysis.verdict.coverage import coverage_gaps
-from chaosctl.analysis.verdict.needs import check_needs
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 FAULT_START_MS = 1000
@@ -207,16 +207,16 @@ def test_followers_may_refuse_what_the_leader_serves():
 @pytest.mark.parametrize(
     ("need", "missing"),
     [
-        ("operations", "Clients sent no operations."),
-        ("f:propose", "Clients sent no propose."),
-        ("ok:propose", "No propose succeeded."),
-        ("events:learned", 'No node reported the event "learned".'),
-        ("messages", "The run kept no messages."),
-        ("quorum", "The pattern declares no quorum."),
+        (Sent(), "Clients sent no operations."),
+        (Sent("propose"), "Clients sent no propose."),
+        (Succeeded("propose"), "No propose succeeded."),
+        (Reported("learned"), 'No node reported the event "learned".'),
+        (MessageLog(), "The run kept no messages."),
+        (KnownQuorum(), "The pattern declares no quorum."),
     ],
 )
 def test_a_missing_need_is_named(need, missing):
-    result = check_needs(RecordingBuilder(quorum=None).recording(), (need,))
+    result = need.unmet_in(RecordingBuilder(quorum=None).recording())
     assert result is not None
     assert result.why.startswith(missing)
 
@@ -225,9 +225,17 @@ def test_a_full_recording_meets_all_needs():
     run = RecordingBuilder("n1 learned value=1").call("propose", 0, 1, result=1)
     recording = run.recording()
     recording.messages = lambda: iter([MessageRow(time=0, id=0, status="sent")])
-    needs = ("operations", "f:propose", "ok:propose", "events:learned", "messages", "quorum", "complete")
-    assert check_needs(recording, needs) is None
+    needs = (
+        Sent(),
+        Sent("propose"),
+        Succeeded("propose"),
+        Reported("learned"),
+        MessageLog(),
+        KnownQuorum(),
+        CompleteRun(),
+    )
+    assert not any(need.unmet_in(recording) for need in needs)
 
 
 def test_runner_events_do_not_count_as_node_events():
-    assert check_needs(RecordingBuilder("!n1 learned value=1").recording(), ("events:learned",)) is not None
+    assert Reported("learned").unmet_in(RecordingBuilder("!n1 learned value=1").recording()) is not None

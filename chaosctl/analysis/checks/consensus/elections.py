@@ -13,10 +13,10 @@ lease's *fencing token*, a number that grows with each new holder, counts as the
 """
 
 from collections import defaultdict
-from typing import ClassVar
 
 from chaosctl.analysis.checks.check import hosts_of
 from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported
 from chaosctl.analysis.history.event_types.elections import (
     BecameCandidate,
     BecameLeader,
@@ -34,7 +34,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, viol
 class ElectionSafety:
     """At most one node leads in each term."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
+    needs = (Reported("became_leader"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         # A node names a term's leader when it wins the election itself, and when it begins to follow another node.
@@ -51,7 +51,7 @@ class ElectionSafety:
 class OneVoteATerm:
     """A node votes for one candidate per term, also after a restart."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:voted",)
+    needs = (Reported("voted"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         votes: dict[tuple[str, int], Voted] = {}
@@ -69,7 +69,7 @@ class TermsGrow:
     The fencing tokens of a lease count as terms. Each role of a node has its own terms.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("events:voted|granted|became_leader|leader_seen",)
+    needs = (Reported("voted", "granted", "became_leader", "leader_seen"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         events = events_of(recording, Voted, Granted, BecameCandidate, BecameLeader, LeaderSeen)
@@ -84,7 +84,7 @@ class TermsGrow:
 class QuorumBacked:
     """Every leader has the votes of a majority, and every lease its grants."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "events:voted|granted", "quorum", "complete")
+    needs = (Reported("became_leader"), Reported("voted", "granted"), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         quorum = recording.info.votes_needed

@@ -11,10 +11,11 @@ A `Watch` is one monitor with one node that it watches. With a grace period of 1
     n2 is back at 5 s, and n1 still suspects it at the end     violates `eventual-accuracy`
 """
 
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import final_window_ns
 from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.needs import CompleteRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import intersect_spans, total_length_ns
 from chaosctl.analysis.history.suspicions import Watch, watches_of
@@ -31,7 +32,7 @@ class StrongCompleteness:
     For a restarted monitor, the grace period begins when it starts.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("complete",)
+    needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         watches = watches_of(recording)
@@ -65,7 +66,7 @@ class StrongCompleteness:
 class EventualAccuracy:
     """After the grace period, no monitor suspects a running node."""
 
-    needs: ClassVar[tuple[str, ...]] = ("complete",)
+    needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         watches = watches_of(recording)

@@ -13,6 +13,7 @@ from typing import ClassVar
 
 from chaosctl.analysis.checks.check import final_window_ns, hosts_of
 from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.elections import LeaderClaim, LeaderSeen
 from chaosctl.analysis.history.events import events_of, node_events
@@ -27,7 +28,7 @@ class LeaderInTheEnd:
     """After the grace period, exactly one node leads."""
 
     rank: ClassVar[Rank] = Rank.PROGRESS
-    needs: ClassVar[tuple[str, ...]] = ("complete",)
+    needs = (CompleteRun(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info
@@ -57,7 +58,7 @@ class LeaderAgreed:
     """After the grace period, all running members name the same leader, and that leader is running."""
 
     rank: ClassVar[Rank] = Rank.PROGRESS
-    needs: ClassVar[tuple[str, ...]] = ("events:leader_seen", "complete")
+    needs = (Reported("leader_seen"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info

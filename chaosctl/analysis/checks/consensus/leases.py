@@ -11,9 +11,9 @@ chaosctl process that starts the nodes and records their events.
 """
 
 from collections.abc import Iterator
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import Reported
 from chaosctl.analysis.history.event_types.elections import LeaseAcquired, LeaseRenewed, SteppedDown
 from chaosctl.analysis.history.event_types.runner import Exited, Killed
 from chaosctl.analysis.history.events import events_of
@@ -30,7 +30,7 @@ class LeasesDisjoint:
     The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
+    needs = (Reported("became_leader"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         lease_count = 0

@@ -11,9 +11,9 @@ first *appends* it to its log. Once the entry is *committed*, no leader may repl
 """
 
 from collections import Counter, defaultdict
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import event_evidence, value_text
+from chaosctl.analysis.checks.needs import KnownQuorum, Reported
 from chaosctl.analysis.history.event_types.consensus import (
     CommandApplied,
     EntryAppended,
@@ -30,7 +30,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, viol
 class LogAgreement:
     """All nodes apply the same command at each index of the log, without gaps."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:applied",)
+    needs = (Reported("applied"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         by_index: dict[int, CommandApplied] = {}
@@ -57,7 +57,7 @@ class LogAgreement:
 class LogMatching:
     """If two logs have an entry with the same index and term, all earlier entries are equal."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:appended",)
+    needs = (Reported("appended"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         entries: dict[tuple[int, int], EntryAppended] = {}
@@ -81,7 +81,7 @@ class LeaderCompleteness:
     `behind` lack a committed entry.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "quorum")
+    needs = (Reported("became_leader"), KnownQuorum())
 
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info

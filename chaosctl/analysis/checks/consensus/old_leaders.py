@@ -13,9 +13,10 @@ If the workload has no such writes, clients ask `who-leads`, and the check compa
 """
 
 from operator import attrgetter
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import client_name, operation_evidence, timed_evidence
+from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import calls_of, successful_calls
 from chaosctl.analysis.history.event_types.elections import WorkWritten
 from chaosctl.analysis.history.events import events_of
@@ -30,7 +31,7 @@ class OneEffectiveLeader:
     If clients only ask who leads, the term in the answers never decreases, and each term has one leader.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("ok:who-leads|work",)
+    needs = (Succeeded("who-leads", "work"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if calls_of(recording, "work"):

@@ -16,12 +16,13 @@ With three acceptors:
 from collections import defaultdict
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import ClassVar, NamedTuple, Self
+from typing import NamedTuple, Self
 
 import msgspec
 
 from chaosctl.analysis.checks.check import hosts_of
 from chaosctl.analysis.checks.evidence import ballot_text, event_evidence, timed_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, MessageLog, Reported
 from chaosctl.analysis.history.event_types.consensus import (
     Accepted,
     Ballot,
@@ -40,7 +41,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, viol
 class PromiseKept:
     """An acceptor accepts no ballot below one that it has promised, not even after a restart."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:promised", "events:accepted")
+    needs = (Reported("promised"), Reported("accepted"))
 
     def judge(self, recording: Recording) -> CheckResult:
         events: list[Promised | Accepted] = events_of(recording, Promised, Accepted)
@@ -54,7 +55,7 @@ class PromiseKept:
 class OneValueABallot:
     """A ballot belongs to one proposer and one value, also after a restart."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:proposed",)
+    needs = (Reported("proposed"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         proposals = events_of(recording, Proposed)
@@ -73,7 +74,7 @@ class OneValueABallot:
 class Adoption:
     """A proposal repeats the value of the highest ballot that its quorum reported, if there is one."""
 
-    needs: ClassVar[tuple[str, ...]] = ("messages", "quorum", "complete")
+    needs = (MessageLog(), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         quorum = recording.info.votes_needed

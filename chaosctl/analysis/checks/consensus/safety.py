@@ -19,6 +19,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.checks.check import hosts_of
 from chaosctl.analysis.checks.evidence import ballot_text, client_name, event_evidence, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, Reported, Sent
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.consensus import Accepted, Ballot, ChosenSeen, Learned
 from chaosctl.analysis.history.events import events_of, json_key
@@ -38,7 +39,7 @@ class Agreement:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ()
+    needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
         choices = list(_choices_of(recording))
@@ -59,7 +60,7 @@ class Validity:
     """Only values that a client proposed are chosen."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:propose", "complete")
+    needs = (Sent("propose"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         choices = list(_choices_of(recording))
@@ -77,7 +78,7 @@ class Validity:
 class LearnedIsChosen:
     """Learners learn only values that a quorum of acceptors accepted in one ballot."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:accepted", "quorum", "complete")
+    needs = (Reported("accepted"), KnownQuorum(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         quorum = recording.info.quorum

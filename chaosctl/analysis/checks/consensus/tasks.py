@@ -19,6 +19,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.business import (
     Obeyed,
@@ -44,7 +45,7 @@ class NoTaskLost:
     """At the end, every answered or accepted task is done."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:task", "complete")
+    needs = (Sent("task"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         audits = successful_calls(recording, "audit", final=True)
@@ -68,7 +69,7 @@ class OneEffectATask:
     """One run of each task counts, and all nodes and clients name the same one."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:task",)
+    needs = (Sent("task"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         by_task: dict[TaskId, _CountedRun] = {}
@@ -85,7 +86,7 @@ class OneEffectATask:
 class Obedience:
     """A worker starts no task of a leader whose epoch is lower than one it has seen."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:started",)
+    needs = (Reported("started"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         events = events_of(recording, Obeyed, TaskStarted)
@@ -106,7 +107,7 @@ class Obedience:
 class ManualMeansManual:
     """With a manual switch, no node is promoted without a command, and each command promotes once."""
 
-    needs: ClassVar[tuple[str, ...]] = ("operations",)
+    needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if recording.info.options.get("switch") != "manual":
@@ -126,7 +127,7 @@ class ManualMeansManual:
 class OneLeaderServes:
     """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:finished", "ok:task")
+    needs = (Reported("finished"), Succeeded("task"))
 
     def judge(self, recording: Recording) -> CheckResult:
         # "Later" follows the clients' history, because events of different nodes have no reliable order.
@@ -157,7 +158,7 @@ class OneLeaderServes:
 class RecoveryPoint:
     """A new leader knows every task that clients have an answer for."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:serving", "f:task")
+    needs = (Reported("serving"), Sent("task"))
 
     def judge(self, recording: Recording) -> CheckResult:
         answers = sorted((call.last for call in successful_calls(recording, "task")), key=attrgetter("time"))

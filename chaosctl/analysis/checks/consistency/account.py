@@ -19,6 +19,7 @@ from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.consensus import Ballot
 from chaosctl.analysis.history.event_types.storage import Discarded, EntriesSaved
@@ -35,7 +36,7 @@ class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
+    needs = (Sent("statement"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         statements = _final_statements(recording)
@@ -59,7 +60,7 @@ class AcknowledgedCopied:
     Otherwise a crash of one node could lose it. The nodes report what they have saved, so no crash is needed.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("events:accepted",)
+    needs = (Reported("accepted"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         acknowledged = _acknowledged_calls(recording)
@@ -84,7 +85,7 @@ class AcknowledgedCopied:
 class StatementOrder:
     """Every answer fits the order of the final statement: the account was linearizable."""
 
-    needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
+    needs = (Sent("statement"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         opening = recording.info.int_option("opening")
@@ -109,7 +110,7 @@ class NeverOverdrawn:
     """Clients never withdraw more than the opening balance and all deposits."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:withdraw",)
+    needs = (Succeeded("withdraw"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         opening = recording.info.int_option("opening")

@@ -7,11 +7,12 @@ A replica gives up data in two ways, and reports both:
 """
 
 from collections import defaultdict
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.checks.sentences import read_summary
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.storage import Discarded, Stored
@@ -27,7 +28,7 @@ class DiscardedForGood:
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations",)
+    needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         violation = _find_revived_version(recording) or _find_revived_write(recording)

@@ -12,11 +12,11 @@ what clients read. It takes the hints from the message log, and the handoffs fro
 """
 
 from collections.abc import Iterator
-from typing import ClassVar
 
 import msgspec
 
 from chaosctl.analysis.checks.evidence import timed_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.history.event_types.storage import HandedBack
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
@@ -32,7 +32,7 @@ HANDOFF_MARGIN = 1.5
 class HintsDelivered:
     """After the grace period, every write that a node kept for a silent replica has reached it."""
 
-    needs: ClassVar[tuple[str, ...]] = ("messages", "complete")
+    needs = (MessageLog(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         handoffs = events_of(recording, HandedBack)

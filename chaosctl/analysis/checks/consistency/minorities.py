@@ -9,11 +9,12 @@ If leaders hold leases, the check allows the minority to serve until a lease fro
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import client_name, operation_evidence
+from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording
@@ -28,7 +29,7 @@ class MinoritySilent:
     lease that it got before the partition.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations",)
+    needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         sides = list(_minority_sides(recording))

@@ -21,6 +21,7 @@ from typing import ClassVar
 from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.linearizability.linearizable import Linearizable
+from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
@@ -35,7 +36,7 @@ class CacheReads:
     """A read may find nothing at any time. All other answers are linearizable."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
+    needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         """Check the history without its misses.
@@ -56,7 +57,7 @@ class EventualReads:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
+    needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         writes = _writes_by_key(recording)

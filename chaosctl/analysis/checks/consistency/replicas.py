@@ -22,6 +22,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.checks.sentences import read_summary, read_text
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.storage import Replaced
@@ -35,7 +36,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, pas
 class Convergence:
     """At the end, all nodes return the same value for each key."""
 
-    needs: ClassVar[tuple[str, ...]] = ("f:read", "complete")
+    needs = (Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         reads_by_key: _ReadsByKey = defaultdict(list)
@@ -62,7 +63,7 @@ class NoLostUpdate:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:read", "complete")
+    needs = (Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         finals = successful_calls(recording, "read", final=True)
@@ -91,7 +92,7 @@ class NoResurrection:
     """A removed element does not come back."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:remove", "complete")
+    needs = (Succeeded("remove"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         add_counts = Counter(json_key(call.invoked.value) for call in calls_of(recording, "add"))

@@ -23,6 +23,7 @@ from typing import ClassVar, Literal, NamedTuple
 from chaosctl.analysis.checks.consistency.session_history import Access, Session, Version, session_history, split_key
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.sentences import call_text
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.recording import Recording
@@ -33,7 +34,7 @@ from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 class SessionGuarantee:
     """Base class of the four checks."""
 
-    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+    needs = (Sent(), CompleteRun())
     guarantee_text: ClassVar[str]
 
     def __init__(self, model: Model | None = None) -> None:

@@ -22,6 +22,7 @@ from chaosctl.analysis.checks.data_types.final_reads import (
     why_unread,
 )
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_final_reads
@@ -38,7 +39,7 @@ class CounterSums:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:add", "f:read", "complete")
+    needs = (Succeeded("add"), Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f == "add" and call.outcome != "fail"]
@@ -51,7 +52,7 @@ class CounterCurrent:
     """A read of a growing counter includes every add that was acknowledged or read before."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:add", "ok:read")
+    needs = (Succeeded("add"), Succeeded("read"))
 
     def judge(self, recording: Recording) -> CheckResult:
         adds = successful_calls(recording, "add")

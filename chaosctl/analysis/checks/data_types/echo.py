@@ -6,6 +6,7 @@ It is the first check that a new node program meets, and shows that the program 
 from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
@@ -18,7 +19,7 @@ class Echo:
     """Each `echo` returns its own text."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:echo",)
+    needs = (Succeeded("echo"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         calls = successful_calls(recording, "echo")

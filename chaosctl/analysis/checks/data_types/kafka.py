@@ -23,9 +23,10 @@ position in the history, so a lower index means earlier.
 from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Iterator
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
@@ -46,7 +47,7 @@ class Kafka:
     If a message was sent after another one was acknowledged, its offset must be higher.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("ok:send", "ok:poll", "complete")
+    needs = (Succeeded("send"), Succeeded("poll"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         history = _LogHistory(calls_of(recording))

@@ -18,6 +18,7 @@ from itertools import zip_longest
 from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import operation_evidence
+from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME, ORDINARY_REFUSALS
@@ -33,7 +34,7 @@ class MutualExclusion:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
+    needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         releases = _first_releases(recording)
@@ -55,7 +56,7 @@ class FreeLockGranted:
     Two requests at the same time may both be refused.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
+    needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         """Look for a refusal while no client can have held the lock.
@@ -85,7 +86,7 @@ class FreeLockGranted:
 class FencingTokens:
     """Each owner of a lock gets a greater fencing token than all owners before."""
 
-    needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
+    needs = (Succeeded("acquire"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         """Compare the tokens of acquires that did not overlap. Concurrent ones need only differ."""

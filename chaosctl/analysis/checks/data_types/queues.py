@@ -24,6 +24,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.consistency.objects import ObjectKey, has_keys, objects_of
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model, Queue
+from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
@@ -45,7 +46,7 @@ class TotalQueue:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:enqueue", "complete")
+    needs = (Sent("enqueue"), CompleteRun())
     requires_once_in_order: ClassVar[bool] = False
 
     def __init__(self, model: Model | None = None) -> None:
@@ -79,7 +80,7 @@ class SingleDelivery:
     """No message leaves the queue twice."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:enqueue", "ok:dequeue")
+    needs = (Succeeded("enqueue"), Succeeded("dequeue"))
 
     def judge(self, recording: Recording) -> CheckResult:
         queues = _queue_histories(recording, Queue()).values()

@@ -21,6 +21,7 @@ from chaosctl.analysis.checks.data_types.final_reads import (
     why_unread,
 )
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, timed_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
@@ -49,7 +50,7 @@ class SetFull:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:add|broadcast", "f:read", "complete")
+    needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f in ADD_OPERATIONS]

@@ -7,6 +7,7 @@ from collections import defaultdict
 from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.history.calls import Call, successful_calls
 from chaosctl.analysis.history.events import json_key
@@ -19,7 +20,7 @@ class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:generate",)
+    needs = (Succeeded("generate"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         by_id: dict[bytes, list[Call]] = defaultdict(list)

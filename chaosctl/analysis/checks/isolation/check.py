@@ -6,7 +6,6 @@ without anomalies passes only if its reads gave the check something to compare.
 """
 
 from collections.abc import Callable
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.checks.isolation.anomalies import Anomaly
@@ -27,6 +26,7 @@ from chaosctl.analysis.checks.isolation.txns import (
     txns_of,
 )
 from chaosctl.analysis.checks.isolation.write_conflicts import link_conflicts
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.history.files.findings import Cycle, CycleStep
 from chaosctl.analysis.history.recording import Recording
@@ -60,7 +60,7 @@ class Isolation:
     transactions that miss their own writes (internal).
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("f:txn", "complete")
+    needs = (Sent("txn"), CompleteRun())
 
     def __init__(self, level_name: str = "serializable") -> None:
         self.level_name = level_name

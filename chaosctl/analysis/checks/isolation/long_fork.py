@@ -12,10 +12,11 @@ order of versions: a read shows either that the one write has happened, or that 
 
 from collections.abc import Hashable
 from itertools import product
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, value_text
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, micro_ops_text, txns_of
+from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.recording import Recording
@@ -32,7 +33,7 @@ class LongFork:
     Parallel snapshot isolation does not promise this, but snapshot isolation does.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("ok:txn", "complete")
+    needs = (Succeeded("txn"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         try:

@@ -10,8 +10,6 @@ The problem is NP-complete, so every search has a budget of *configurations*, th
 budget runs out and no other key has a violation, the result is unknown.
 """
 
-from typing import ClassVar
-
 from chaosctl.analysis.checks.consistency.compared_answers import count_compared, why_nothing_compared
 from chaosctl.analysis.checks.consistency.model_choice import infer_model, initial_models
 from chaosctl.analysis.checks.consistency.objects import Objects, objects_of
@@ -20,6 +18,7 @@ from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.search import decide_linearizability
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_operations
@@ -47,7 +46,7 @@ class Linearizable:
     `[key, value]`. An operation without an answer may take effect at any later time, or never.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+    needs = (Sent(), CompleteRun())
 
     def __init__(self, model: Model | None = None) -> None:
         """Without a `model`, the check chooses one by the names of the operations in the history."""

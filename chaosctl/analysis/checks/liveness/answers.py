@@ -5,14 +5,13 @@ n1 answers a read in a form that the workload does not know    fails `answers`
 n1 answers a write, and syncs it to its disk afterwards        fails `durable-answers`
 """
 
-from typing import ClassVar
-
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, at_time, event_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import (
     delivered_requests,
     ignored_without_faults,
     report_ignored_requests,
 )
+from chaosctl.analysis.checks.needs import Sent
 from chaosctl.analysis.history.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
 from chaosctl.analysis.history.event_types.storage import AnsweredEarly
 from chaosctl.analysis.history.events import events_of
@@ -31,7 +30,7 @@ class Answers:
     another one.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations",)
+    needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if malformed := events_of(recording, MalformedAnswer):
@@ -57,7 +56,7 @@ class DurableAnswers:
     Otherwise, a crash could undo what the node has confirmed. The nodes report this themselves, even without a crash.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations",)
+    needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if early := events_of(recording, AnsweredEarly):

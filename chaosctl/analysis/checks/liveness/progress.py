@@ -40,7 +40,7 @@ class Progress:
     """
 
     rank: ClassVar[Rank] = Rank.PROGRESS
-    needs: ClassVar[tuple[str, ...]] = ()
+    needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
         # A failed exit is certain even in an incomplete recording.

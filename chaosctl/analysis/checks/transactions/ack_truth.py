@@ -11,7 +11,7 @@ a client's read of all balances, must lie between them.
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import (
     MAX_EXAMPLES,
@@ -22,6 +22,7 @@ from chaosctl.analysis.checks.evidence import (
     operation_evidence,
     value_text,
 )
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.balances import (
     Audit,
     Legs,
@@ -47,7 +48,7 @@ class AckTruth:
     Your own nodes report no commits: there the final balances must fit the answers that clients received.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+    needs = (Sent(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         nodes_report_transactions = was_emitted(recording, "prepared")

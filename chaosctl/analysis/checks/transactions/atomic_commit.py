@@ -21,6 +21,7 @@ from typing import ClassVar, Literal
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, audit_evidence, event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.balances import Replay, replays_of
 from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
@@ -56,7 +57,7 @@ class AtomicCommit:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
+    needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         transactions = transactions_of(recording).values()
@@ -77,7 +78,7 @@ class SingleEffect:
     """Each participant commits a transaction at most once, also if it receives the request again."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("events:committed",)
+    needs = (Reported("committed"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         commit_count = sum(len(branch.events_of_type(Committed)) for branch in branches_of(recording))
@@ -93,7 +94,7 @@ class NothingInDoubt:
     """After the grace period, every prepared transaction is committed or aborted."""
 
     rank: ClassVar[Rank] = Rank.PROGRESS
-    needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
+    needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         cutoff_ns = settled_by_ns(recording)  # A transaction that was prepared later may still be in progress.
@@ -114,7 +115,7 @@ class NothingReserved:
     """After the grace period, no reservation is left."""
 
     rank: ClassVar[Rank] = Rank.PROGRESS
-    needs: ClassVar[tuple[str, ...]] = ("events:frozen", "complete")
+    needs = (Reported("frozen"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         # In Try-Confirm-Cancel, a participant reserves money when it prepares. When a client audits the balances, the
@@ -138,7 +139,7 @@ class NothingReserved:
 class HeuristicsTold:
     """A participant that decided on its own, and wrongly, reports it."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
+    needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         heuristics = {(event.node, event.gid): event for event in events_of(recording, HeuristicDecision)}

@@ -27,6 +27,7 @@ from chaosctl.analysis.checks.evidence import (
     operation_evidence,
     value_text,
 )
+from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.balances import (
     Audit,
     Replay,
@@ -53,7 +54,7 @@ class Conservation:
     """
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("ok:audit|read", "complete")
+    needs = (Succeeded("audit", "read"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         if not calls_of(recording, "audit"):

@@ -18,9 +18,9 @@ A missing effect counts as lost if no work was pending, or if the experiment's d
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import at_time, count_text
+from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.effects import (
     FinalReading,
     RequestAttempt,
@@ -46,7 +46,7 @@ class Effects:
     `[expect.effects]` names them. A missing effect fails only if nothing is `pending`, or after the `deadline`.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
+    needs = (Sent(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         final = final_reading(recording)

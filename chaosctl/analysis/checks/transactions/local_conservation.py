@@ -16,9 +16,9 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.history.balances import (
     Commit,
     can_replay,
@@ -44,7 +44,7 @@ class LocalConservation:
     committed after the answer.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ("ok:audit", "events:committed")
+    needs = (Succeeded("audit"), Reported("committed"))
 
     def judge(self, recording: Recording) -> CheckResult:
         if not opening_balances(recording):

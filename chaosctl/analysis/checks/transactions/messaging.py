@@ -16,6 +16,7 @@ from typing import ClassVar
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.deliveries import (
     AcknowledgedMessage,
     acknowledged_messages,
@@ -41,7 +42,7 @@ class NothingLeft:
     """
 
     rank: ClassVar[Rank] = Rank.PROGRESS
-    needs: ClassVar[tuple[str, ...]] = ("events:message_stored", "complete")
+    needs = (Reported("message_stored"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         states = final_message_states(recording)
@@ -78,7 +79,7 @@ class AcknowledgedMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("events:message_acknowledged", "complete")
+    needs = (Reported("message_acknowledged"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         messages = acknowledged_messages(recording)

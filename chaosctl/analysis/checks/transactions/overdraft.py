@@ -24,7 +24,7 @@ class NoOverdraft:
     """No account balance is ever below zero."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ()
+    needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
         audits = [call for call in calls_of(recording, "audit") if call.result is not None]

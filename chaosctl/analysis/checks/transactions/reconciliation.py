@@ -11,10 +11,11 @@ report is *overdue*: it fails the check only if the reconciler had enough time. 
 longer knows which records are damaged, so neither kind of finding fails it.
 """
 
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.deliveries import acknowledged_messages
 from chaosctl.analysis.history.event_types.transactions import Damaged, DiscrepancyEvent, DiscrepancyFound, Repaired
 from chaosctl.analysis.history.events import events_of
@@ -28,7 +29,7 @@ from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, viola
 class ReconcilesExactly:
     """The reconciler reports exactly the damage that was done, and repairs it once."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
+    needs = (Reported("committed"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         injected = _first_events(recording, Damaged)

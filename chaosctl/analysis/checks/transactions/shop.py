@@ -24,6 +24,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.checks.check import overdue_in_final_read
 from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.business import Settled
 from chaosctl.analysis.history.events import events_of
@@ -40,7 +41,7 @@ class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:books", "ok:order", "complete")
+    needs = (Sent("books"), Succeeded("order"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         books = successful_calls(recording, "books", final=True)
@@ -65,7 +66,7 @@ class OrdersKept:
 class OrdersSettled:
     """At the end, all parts agree: each order is filled, sold and charged, or refused because the item was sold out."""
 
-    needs: ClassVar[tuple[str, ...]] = ("f:books", "f:sales", "f:charges", "complete")
+    needs = (Sent("books"), Sent("sales"), Sent("charges"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         if failed := _failed_final_reads(recording):
@@ -82,7 +83,7 @@ class SoldOnce:
     """No order is sold or charged twice."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:sales",)
+    needs = (Sent("sales"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         sales = _final_sales(recording)
@@ -98,7 +99,7 @@ class NeverOversold:
     """No item is sold more often than it was in stock."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("f:sales",)
+    needs = (Sent("sales"),)
 
     def judge(self, recording: Recording) -> CheckResult:
         units = recording.info.int_option("units")

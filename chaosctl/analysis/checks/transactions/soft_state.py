@@ -10,9 +10,8 @@ With an expiry of 1 s:
     3.5 s    a storefront shows 5    violation
 """
 
-from typing import ClassVar
-
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
+from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.history.calls import Call, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.stock_levels import StockLevel, had_level, stock_levels
@@ -29,7 +28,7 @@ CLOCK_DRIFT_FACTOR = 1.1
 class SoftStateBounded:
     """Stock that a customer saw was correct at some moment within the allowed age."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:stocked", "ok:browse")
+    needs = (Reported("stocked"), Succeeded("browse"))
 
     def judge(self, recording: Recording) -> CheckResult:
         expiry_s = recording.info.options.get("expiry")

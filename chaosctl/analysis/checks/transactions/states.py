@@ -14,7 +14,6 @@ Compare the state tables in X/Open, "Distributed Transaction Processing: The XA 
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import ClassVar
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE
 from chaosctl.analysis.checks.evidence import event_evidence
@@ -33,7 +32,7 @@ class MonotoneStates:
     The pattern declares the order (`states`). An earlier state may return if a disk lost the later one.
     """
 
-    needs: ClassVar[tuple[str, ...]] = ()
+    needs = ()
 
     def judge(self, recording: Recording) -> CheckResult:
         if not recording.info.states:

@@ -19,6 +19,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.checks.check import untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, changes_text, event_evidence, legs_text, operation_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.history.balances import Commit, Legs, calls_by_legs
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.event_types.transactions import AcceptedTransfer, Committed, Effects
@@ -33,7 +34,7 @@ class EventualAtomicity:
     """At the end, each transfer is complete, or its money is back."""
 
     rank: ClassVar[Rank] = Rank.DATA
-    needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
+    needs = (Reported("committed"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         transfers = _transfers_of(recording)
@@ -61,7 +62,7 @@ class EventualAtomicity:
 class AcksSettled:
     """At the end, an acknowledged transfer is complete or undone, and a refused one has no effect."""
 
-    needs: ClassVar[tuple[str, ...]] = ("events:accepted_transfer", "complete")
+    needs = (Reported("accepted_transfer"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         # A node reports each transfer that it accepts. `EventualAtomicity` checks that those finish. Here it remains to

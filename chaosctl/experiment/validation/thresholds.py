@@ -1,15 +1,12 @@
-"""Finds thresholds that no run of an experiment can measure, so that `validate` refuses them.
+"""Refuses a threshold whose bounds conflict, or that no run of the experiment can measure.
 
 A threshold names a metric, and may narrow it down:
 
     { metric = "availability", phase = "faults", side = "minority", min = "50%" }
 
-The experiment must meet the metric's needs (metric_needs.py), and each further key must select something. The keys by
+The experiment must meet the metric's `needs`, and each further key must select something. The keys by
 which a metric can be narrowed down are its *dimensions*. The example is useless without a partition: no node is on a
 minority side.
-
-The *phases* of a run are the times `before` the first fault, during the `faults`, and `after` them. The key `f` names
-an operation such as "read", as in Jepsen's histories.
 
 Each `_error` function returns the message for one key, or None. It also returns None if the answer depends on a table
 that already has an error, because a second message would only mislead.
@@ -18,22 +15,32 @@ that already has an error, because a second message would only mislead.
 from collections.abc import Collection
 
 from chaosctl.experiment.model import SIDES, FaultTable, Threshold
-from chaosctl.experiment.suggestions import join_names, unknown_name_text
-from chaosctl.experiment.validation.metric_needs import Feature, MetricNeed
+from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
-from chaosctl.node.vocabulary import event_names
-
-WHY_MISSING = {
-    Feature.FAULT: "there are no faults",
-    Feature.PARTITION: "there is no partition",
-    Feature.LEADER: "this system reports no leader",
-    Feature.PATTERN: "only patterns have it",
-    Feature.MESSAGES: "chaosctl does not see the messages between servers",
-    Feature.ELECTION_MESSAGES: "this system declares no election messages",
-}
 
 
-def threshold_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
+def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
+    """Check that a threshold has consistent bounds, and selects a value that this experiment can measure."""
+    diagnostics = scope.diagnostics
+    metrics = scope.catalogue.dimensions_by_metric()
+    if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
+        diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
+    if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:
+        diagnostics.add((*path, "min"), f"min is above max ({threshold.max:g}).")
+
+    if threshold.metric is None:
+        return
+    if threshold.metric not in metrics:
+        diagnostics.add((*path, "metric"), unknown_name_text("metric", threshold.metric, sorted(metrics)))
+        return
+    if threshold.f is not None and "f" in metrics[threshold.metric]:
+        scope.check_operation(threshold.f, (*path, "f"))
+    for key, reason in _selection_errors(scope, threshold).items():
+        diagnostics.add((*path, key), reason)
+
+
+def _selection_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
     """Return the error of each key of a threshold that selects nothing. The threshold's metric must exist."""
     dimensions = scope.catalogue.dimensions_by_metric()[threshold.metric]
     errors = {
@@ -46,56 +53,14 @@ def threshold_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
     return {key: error for key, error in errors.items() if error is not None}
 
 
-# Whether the experiment can show the metric at all.
-
-
 def _metric_error(scope: Scope, metric: str) -> str | None:
     has_errors = any(scope.diagnostics.has_error_at(table) for table in ("system", "workload", "faults"))
     if scope.workload is None or has_errors:
         return None
     for need in scope.catalogue.metric_needs(metric):
-        if reason := _why_unmet(scope, need):
+        if reason := need.why_unmet(scope):
             return f"{metric} cannot be measured: {reason}."
     return None
-
-
-def _why_unmet(scope: Scope, need: MetricNeed) -> str | None:
-    """Return why the experiment does not meet one need of a metric, or None if it does."""
-    if isinstance(need, Feature):
-        return None if _has_feature(scope, need) else WHY_MISSING[need]
-    if scope.workload in need.workloads or any(_can_report(scope, event) for event in need.events):
-        return None
-    if need.workloads:
-        return f'workload "{scope.workload}" does not show it. It works with {join_names(need.workloads)}'
-    return "this system does not report it"
-
-
-def _has_feature(scope: Scope, feature: Feature) -> bool:
-    pattern = scope.pattern
-    experiment = scope.experiment
-    match feature:
-        case Feature.FAULT:
-            return bool(experiment.faults)
-        case Feature.PARTITION:
-            return any(fault.kind == "partition" for fault in experiment.faults)
-        case Feature.LEADER:
-            return pattern.leader_event is not None if pattern else scope.can_ask_service_for_leader
-        case Feature.PATTERN:
-            return pattern is not None
-        case Feature.MESSAGES:
-            return not experiment.system.has_services
-        case Feature.ELECTION_MESSAGES:
-            return pattern is not None and bool(pattern.election_messages)
-
-
-def _can_report(scope: Scope, event: str) -> bool:
-    """Return whether the nodes of this system could report an event."""
-    if scope.pattern:
-        return event in event_names(scope.pattern.all_role_classes())
-    return not scope.experiment.system.has_services  # A user's node may report any event; a service reports none.
-
-
-# Whether the other keys select one of the metric's values.
 
 
 def _phase_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str | None:
@@ -150,7 +115,7 @@ def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str])
         return _node_error(scope, side)
     if scope.diagnostics.has_error_at("faults") or any(map(_has_sides, scope.experiment.faults)):
         return None
-    if _has_feature(scope, Feature.PARTITION):
+    if any(fault.kind == "partition" for fault in scope.experiment.faults):
         return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'
     return "there is no partition, so there are no sides."
 

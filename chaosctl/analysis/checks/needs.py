@@ -1,0 +1,88 @@
+"""What a recording must have before a check may judge it, so that no check passes with nothing to look at.
+
+    needs = (Succeeded("read", "txn"), CompleteRun())
+
+All needs of a check must be met. Of several names in one need, any one is enough. An unmet need makes the result
+unknown, with the advice to run longer if that may help, and otherwise to remove the check.
+"""
+
+from typing import Protocol
+
+from chaosctl.analysis.history.events import was_emitted
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_answers_clause
+from chaosctl.analysis.verdict.result import CheckResult, untested
+
+
+class Need(Protocol):
+    """One entry of `Check.needs`."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        """Return an unknown result that says what the recording lacks, or None if it lacks nothing."""
+
+
+class Sent:
+    """A client sent one of these operations. Without names, any operation counts."""
+
+    def __init__(self, *operations: str) -> None:
+        self.operations = operations
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if any(not self.operations or row.f in self.operations for row in recording.operations):
+            return None
+        return too_few_operations(recording, f"Clients sent no {' or '.join(self.operations) or 'operations'}.")
+
+
+class Succeeded:
+    """One of these operations succeeded."""
+
+    def __init__(self, operation: str, *others: str) -> None:
+        self.operations = (operation, *others)
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if any(row.type == "ok" and row.f in self.operations for row in recording.operations):
+            return None
+        why = f"No {' or '.join(self.operations)} succeeded{unmatched_answers_clause(recording)}."
+        return too_few_operations(recording, why)
+
+
+class Reported:
+    """A node reported one of these events."""
+
+    def __init__(self, event: str, *others: str) -> None:
+        self.events = (event, *others)
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if was_emitted(recording, *self.events):
+            return None
+        quoted = " or ".join(f'"{name}"' for name in self.events)
+        # A pattern reports more events in a longer run. Any other system may not know the event at all.
+        untested_with_advice = too_few_operations if recording.info.pattern else not_applicable
+        return untested_with_advice(recording, f"No node reported the event {quoted}.")
+
+
+class MessageLog:
+    """The run kept the messages between the nodes."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if next(recording.messages(), None) is not None:
+            return None
+        return not_applicable(recording, "The run kept no messages.")
+
+
+class KnownQuorum:
+    """The system declares the size of its quorum."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if recording.info.quorum is not None:
+            return None
+        return not_applicable(recording, "The pattern declares no quorum.")
+
+
+class CompleteRun:
+    """The run was not cut short. A check that fails because something is absent needs this."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if recording.complete:
+            return None
+        return untested("The recording is incomplete, so this check has no result.")
