@@ -62,11 +62,14 @@ FIGURES = {
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",
         "n2>n3 promise 1.n3",
         "n2 crash after sending promise; not on disk: promised",
-        r"n1>n2 accept 1.n1, value 1 \(arrives late\)",
-        "n1 value 1 is chosen",
-        "n3 value 2 is chosen",
+        r"n1>n2 accept 1.n1, value 1 \(arrives only now\)",
+        "n1 sees value 1 chosen",
+        "n3 sees value 2 chosen",
     ],
     "message-transaction/no-check": ["n2>n1 half message", "n2 commits", "n2 crash", "n2 restart", "nothing-left: "],
+    "lease/holder-crash": ["n1 crash", "n5>!n1,n2,n3,n4 ask for the lease", "n2,n3,n4>n5 granted", "n5 leads"],
+    "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 4", "n2 steps down"],
+    "outbox/lossy": [r"n.>!n. (\w+)"],
     "tcc/manager-crash": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm", "n. commits"],
 }
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
@@ -78,7 +81,8 @@ def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
     remaining = iter(lines)
     for expected in FIGURES[name]:
         assert any(re.match(expected, line) for line in remaining), (expected, lines)
-    assert not any(re.search("heartbeat|alive", line) for line in lines)
+    heartbeats = [line for line in lines if re.search("heartbeat|alive", line)]
+    assert len(heartbeats) <= sum("steps down" in line for line in lines), "only one that deposes a leader"
 
 
 def test_diagram_follows_one_of_many_transactions(simulated):
@@ -115,7 +119,7 @@ def test_every_arrow_is_in_the_log_and_the_diagram_fits(simulated, name):
         ({"granted": False, "term": 2}, "vote {granted}, term {term}", "vote no, term 2"),
         ({"ballot": [1, "n3"]}, "promise {ballot}, has accepted {accepted}", "promise 1.n3"),
         ({"type": "gossip_ok", "msg_id": 4, "a": 1, "b": [2], "c": 3}, None, "gossip ok, a 1, b [2]"),
-        ({"a": "\x1b[2J"}, "{a.__class__} {a}", r"{a.__class__} \x1b[2J"),
+        ({"a": "\x1b[2J"}, "{a.__class__} {a}", r"\x1b[2J"),
     ],
 )
 def test_caption_names_the_values_that_matter(fields, caption, words):

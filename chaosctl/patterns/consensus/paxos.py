@@ -154,6 +154,8 @@ class ProposalAccepted(Event, tag="accepted"):
     value: object
     slot: int = 0
 
+    caption = "accepts {ballot}, value {value}"
+
 
 class BallotRefused(Event, tag="refused"):
     """An acceptor refused a ballot, because it had promised a higher one."""
@@ -170,7 +172,7 @@ class ChosenSeen(Event):
     value: object
     slot: int = 0
 
-    caption = "value {value} is chosen"
+    caption = "sees value {value} chosen"
 
 
 class Learned(Event):

@@ -94,7 +94,7 @@ def _draw_arrow(row: Row, arrow: Arrow, x_by_name: dict[str, int]) -> DrawnRow:
         _words(arrow.text, min(senders) + 10, "start") if goes_right else _words(arrow.text, max(senders) - 10, "end")
     )
     is_lost = len(arrow.lost) == len(arrow.receivers)
-    classes = "arrow" + " answer" * arrow.is_answer + " hit" * (arrow.is_hit or is_lost)
+    classes = "arrow" + " answer" * arrow.is_answer + " marked" * arrow.is_marked + " lost" * is_lost
     return DrawnRow(row, classes, time_text(arrow.time_ns), words, senders, heads, marks=[])
 
 
@@ -107,7 +107,7 @@ def _draw_note(row: Row, note: Note, x_by_name: dict[str, int]) -> DrawnRow:
     else:
         words = _words(note.text, marks[0 if CHAR_WIDTH * len(note.text) < marks[0] - LEFT else -1] - 14, "end")
     time = "" if note.kind == "gap" else time_text(note.time_ns)
-    classes = f"note is-{note.kind}" + " across" * (not marks)
+    classes = f"note is-{note.kind}" + " across" * (not marks) + " evidence" * note.is_evidence
     return DrawnRow(row, classes, time, words, senders=[], heads=[], marks=marks)
 
 

@@ -22,7 +22,7 @@ MAX_DEFAULT_FIELDS = 2
 
 UNINFORMATIVE_FIELDS = frozenset({"type", "src", "msg_id", "in_reply_to", "client", "client_msg_id", "gid"})
 
-_FIELD = re.compile(r"\{(\w+)\}")
+_FIELD = re.compile(r"\{(\w+)(?:\.(\w+))?\}")
 
 
 def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
@@ -37,7 +37,10 @@ def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
         return printable(", ".join([name.replace("_", " "), *clauses]))
 
     def fill(field: re.Match[str]) -> str:
-        return value_text(fields.get(field[1]))
+        value = fields.get(field[1])
+        if field[2]:  # "{held.task}"
+            value = value.get(field[2]) if isinstance(value, dict) else None
+        return value_text(value)
 
     first, *others = caption.split(", ")
     clauses = [clause for clause in others if all(map(fill, _FIELD.finditer(clause)))]
@@ -63,6 +66,8 @@ def answer_words(call: Call) -> str:
         result = None
     elif call.invoked.f == "read" and isinstance(request, list) and isinstance(result, list) and len(result) == 2:
         result = "nothing" if result[1] is None else result[1]
+    if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
+        return f"ok: value {value_text(result)}"  # A bare number would look like a status code.
     return f"ok: {value_text(result)}" if value_text(result) else "ok"
 
 

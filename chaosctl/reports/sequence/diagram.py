@@ -28,6 +28,9 @@ MAX_LOOKBACK = 40
 """How many earlier rows a step may join."""
 
 
+NoteKind = Literal["event", "leads", "steps-down", "fault", "pause", "recovery", "violation", "gap"]
+
+
 class Rank(IntEnum):
     """How much a step tells. The highest numbers are dropped first."""
 
@@ -59,8 +62,8 @@ class Arrow:
     """The receivers that it did not reach."""
     remark: str = ""
     """What happened to it, such as "delayed"."""
-    is_hit: bool = False
-    """Whether `remark` is the work of a fault."""
+    is_marked: bool = False
+    """Whether a fault hit it, or it is the evidence of a failure."""
     is_answer: bool = False
     times: int = 1
     """How often it was sent. `time_ns` is the first time."""
@@ -86,7 +89,8 @@ class Note:
     time_ns: int
     lifelines: tuple[str, ...] = ()
     text: str
-    kind: Literal["event", "leader", "fault", "recovery", "violation", "gap"] = "event"
+    kind: NoteKind = "event"
+    is_evidence: bool = False
     rank: Rank = Rank.STEP
     topic: str = ""
 
@@ -136,14 +140,14 @@ class Diagram:
         """Return at most `limit` rows."""
         steps = self._joined_steps
         kept = _most_important(steps, limit)
-        last_notes: dict[str, str] = {}
+        last_notes: dict[str, Note] = {}
         rows = []
         for is_kept, group in groupby(range(len(steps)), key=kept.__contains__):
             positions = list(group)
             for position in positions:
                 step = steps[position]
                 if isinstance(step, Note):
-                    last_notes |= dict.fromkeys(step.lifelines, "" if step.kind == "fault" else step.text)
+                    last_notes |= dict.fromkeys(step.lifelines, step)
                 if is_kept:
                     rows.append(self._row(step, _moment_ns(steps, position), last_notes))
             count = 0 if is_kept else sum(isinstance(steps[position], Arrow) for position in positions)
@@ -167,24 +171,28 @@ class Diagram:
         if (
             isinstance(step, Arrow)
             and not step.lost
-            and self._state(step.receivers[0], step.time_ns, "").status == "down"
+            and self._state(step.receivers[0], step.time_ns, None).status == "down"
         ):
             return replace(step, time_ns=max(step.time_ns, step.arrived_ns))
         return step
 
-    def _row(self, step: Step, time_ns: int, last_notes: dict[str, str]) -> Row:
-        states = tuple(self._state(name, time_ns, last_notes.get(name, "")) for name, _ in self.lifelines)
+    def _row(self, step: Step, time_ns: int, last_notes: dict[str, Note]) -> Row:
+        states = tuple(self._state(name, time_ns, last_notes.get(name)) for name, _ in self.lifelines)
         is_split = self.wall is not None and self.wall[1].start_ns <= time_ns < self.wall[1].end_ns
         return Row(step, states, is_split)
 
-    def _state(self, node: str, time_ns: int, last_note: str) -> State:
+    def _state(self, node: str, time_ns: int, last: Note | None) -> State:
         active = [fault.row for fault in self.faults if fault.start_ns <= time_ns < fault.end_ns]
         kinds = {fault.kind for fault in active if node in fault.targets}
         if "crash" in kinds:
             return State("down", "down")
         if "pause" in kinds:
             return State("paused", "paused")
-        if any(term.node == node and term.start_ns <= time_ns < term.end_ns for term in self.terms):
+        last_note = last.text if last and last.kind != "fault" else ""
+        # A node may step down and win again within one instant.
+        has_just_stepped_down = last is not None and last.kind == "steps-down" and last.time_ns >= time_ns
+        leads = any(term.node == node and term.start_ns <= time_ns < term.end_ns for term in self.terms)
+        if leads and not has_just_stepped_down:
             return State("leader", f"leader: {last_note}" if last_note else "leader")
         return State("running", last_note)
 
@@ -203,7 +211,7 @@ def _moment_ns(steps: Sequence[Step], position: int) -> int:
     """Return the time at which to look up the states of a row. A fault later in the same instant is still to come."""
     step = steps[position]
     for later in () if _is_turn(step) else steps[position + 1 : position + MAX_LOOKBACK]:
-        if later.time_ns == step.time_ns and isinstance(later, Note) and later.kind in ("fault", "leader"):
+        if later.time_ns == step.time_ns and isinstance(later, Note) and later.kind not in ("event", "recovery"):
             return step.time_ns - 1
     return step.time_ns
 
@@ -256,8 +264,18 @@ def _join_earlier_row(rows: list[Step], step: Step) -> bool:
 def _joined(row: Step, step: Step) -> Step | None:
     rank = min(row.rank, step.rank)
     if isinstance(row, Note) and isinstance(step, Note):
-        is_same = row.text == step.text and row.lifelines and not set(row.lifelines).intersection(step.lifelines)
-        return replace(row, lifelines=row.lifelines + step.lifelines, rank=rank) if is_same else None
+        is_same = (
+            row.text == step.text
+            and row.lifelines
+            and (row.is_evidence == step.is_evidence or row.lifelines == step.lifelines)
+        )
+        lifelines = tuple(dict.fromkeys(row.lifelines + step.lifelines))
+        is_again = len(lifelines) == len(row.lifelines) and step.time_ns > row.time_ns
+        return (
+            replace(row, lifelines=lifelines, is_evidence=row.is_evidence or step.is_evidence, rank=rank)
+            if is_same and not is_again
+            else None
+        )
     if not (isinstance(row, Arrow) and isinstance(step, Arrow)) or (row.label, row.remark) != (step.label, step.remark):
         return None
     row = replace(row, rank=rank)

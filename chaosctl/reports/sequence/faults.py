@@ -5,11 +5,15 @@ from collections.abc import Iterator, Sequence
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import EventRow, FaultRow
 from chaosctl.reports.fault_text import describe_fault
-from chaosctl.reports.sequence.diagram import Note, Rank
+from chaosctl.reports.sequence.diagram import Note, NoteKind, Rank
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
-NODE_FAULTS = {"crash": ("crash", "restart"), "pause": ("pause", "resumes"), "stall": ("one task stalls", "it goes on")}
+NODE_FAULTS = {
+    "crash": ("crash", "restart"),
+    "pause": ("pause", "resumes"),
+    "stall": ("one task stalls", "the stalled task resumes"),
+}
 """The faults that are drawn on the lifelines of their targets, with the words for their start and end."""
 
 DISK_LOSSES = {"wipe": "loses its disk", "lose-tail": "loses its last synced writes", "lose-unsynced": "loses power"}
@@ -32,7 +36,8 @@ def fault_notes(
     if row.kind in NODE_FAULTS and set(targets).issubset(nodes):
         start, end = NODE_FAULTS[row.kind]
         text = printable(start + _circumstances(row, events)) if is_start else end
-        yield Note(time_ns=row.time, lifelines=targets, text=text, kind="fault" if is_start else "recovery", rank=rank)
+        kind: NoteKind = "recovery" if not is_start else "fault" if row.kind == "crash" else "pause"
+        yield Note(time_ns=row.time, lifelines=targets, text=text, kind=kind, rank=rank)
     elif is_start:
         yield Note(
             time_ns=row.time, text=describe_fault(row, nodes), kind="fault", rank=Rank.REPEAT if is_aimed else rank

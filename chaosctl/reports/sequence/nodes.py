@@ -8,7 +8,7 @@ such as an election, is shown too.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.findings import CheckResult
@@ -19,7 +19,7 @@ from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.captions import answer_words, request_words, words_for
-from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, Rank, Step
+from chaosctl.reports.sequence.diagram import Arrow, Diagram, Lifeline, Note, NoteKind, Rank, Step
 from chaosctl.reports.sequence.faults import MAX_TRIGGER_NS, fault_notes
 from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, Sent, Thread, entries_between
 from chaosctl.support.units import NS_PER_MS
@@ -30,6 +30,7 @@ FAR_CLIENT = f"{CLIENT} "
 MAX_NODES = 7
 MAX_FINDINGS = 4
 MAX_FAULTS = 5
+MAX_EXPLAINED_TURNS = 6
 
 MAX_SCRIPTED_CALLS = 6
 """A run with no more operations than this is shown with all of them."""
@@ -73,7 +74,9 @@ def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagra
     last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.last_ns, *(call.ended_ns for call in scene.calls.values())])
     entries = entries_between(recording, first_ns - MARGIN_NS, last_ns)
 
-    hit = _hit_thread(entries, scene)
+    hit = _hit_thread(entries, scene) if scene.faults else _thread_with_a_loss(entries, workload)
+    if hit and not failed and len(workload) > MAX_SCRIPTED_CALLS:
+        scene.calls.clear()
     threads = {*hit, *_evidence_threads(entries, scene)}
     scene.follow(call for call in workload if call.invoked.index in threads)
     if scene.faults and not hit:
@@ -88,7 +91,7 @@ def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagra
     far_side = [position for position, name in enumerate(names) if wall and name in wall.row.groups[1]]
     return Diagram(
         lifelines=lifelines,
-        steps=[step for step in steps if set(step.lifelines).issubset(names)],
+        steps=list(_on_lifelines(steps, names)),
         caption="Heartbeats, polls and other operations are left out.",
         faults=phases.faults,
         terms=terms_of(recording),
@@ -196,6 +199,13 @@ def _hit_thread(entries: Sequence[Entry], scene: Scene) -> list[int]:
     return [thread for thread in at_points + on_links + commanded if thread is not None][:1]
 
 
+def _thread_with_a_loss(entries: Sequence[Entry], calls: Sequence[Call]) -> list[int]:
+    """Return the first operation that succeeded although the network lost one of its messages, if there is one."""
+    successes = {call.invoked.index for call in calls if call.outcome == "ok"}
+    threads = [entry.thread for entry in entries if isinstance(entry, Sent) and entry.lost_because == "loss"]
+    return [thread for thread in threads if thread in successes][:1]
+
+
 def _evidence_threads(entries: Sequence[Entry], scene: Scene) -> list[int]:
     events = [entry for entry in entries if isinstance(entry, Emitted) and entry.row.id in scene.evidence_events]
     return list(dict.fromkeys(event.thread for event in events if event.thread is not None))[:2]
@@ -214,6 +224,7 @@ class _Drawing:
         self._scene = scene
         self._threads = threads
         self._entries = entries
+        self._terms = terms_of(recording)
         self._far_side = wall.row.groups[1] if wall else []
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._clients = {row.client for row in recording.operations}
@@ -231,6 +242,31 @@ class _Drawing:
         named_threads |= {(event.row.event, event.thread) for event in events}
         thread_counts = Counter(name for name, _ in named_threads)
         self._per_operation = {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
+
+        self._explaining = {message.row.id for message in self._causes_of_turns(events, messages)}
+
+    def _causes_of_turns(self, events: Sequence[Emitted], messages: Sequence[Sent]) -> Iterator[Sent]:
+        """Yield the exchanges by which a node won or lost the lead. These matter even if they are periodic.
+
+        A node wins by a request to several nodes with their answers, and loses by one message with a newer term.
+        """
+        info = self._info
+        turns = [event for event in events if event.row.event in (info.leader_event, info.stepped_down_event)]
+        candidates = [message for message in messages if message.row.type not in info.periodic_messages]
+        for event in [turn for turn in turns if self._is_in_scene(turn.row.time)][:MAX_EXPLAINED_TURNS]:
+            if event.row.event == info.stepped_down_event:
+                own_terms = [
+                    term.term for term in self._terms if term.node == event.row.node and term.start_ns < event.row.time
+                ]
+                newer = [message for message in event.received if _term_of(message) > max(own_terms, default=0)]
+                yield from newer[:1]
+            elif received := [message for message in event.received if message.row.type not in info.periodic_messages]:
+                first = (received[-1].request or received[-1]).row
+                for message in candidates:
+                    asked = (message.request or message).row
+                    is_same = (asked.process, asked.type) == (first.process, first.type)
+                    if is_same and abs(asked.time - first.time) < NS_PER_MS:
+                        yield message
 
     def steps(self) -> Iterator[Step]:
         unread = {row.index: call for call in self._scene.calls.values() for row in call.rows}
@@ -288,7 +324,15 @@ class _Drawing:
             sender = row.node or call.invoked.node
         else:
             return Note(time_ns=row.time, lifelines=(client,), text=label, rank=rank)
-        return Arrow(time_ns=row.time, senders=(sender,), receivers=(client,), label=label, is_answer=True, rank=rank)
+        return Arrow(
+            time_ns=row.time,
+            senders=(sender,),
+            receivers=(client,),
+            label=label,
+            is_answer=True,
+            is_marked=index in self._scene.evidence_calls,
+            rank=rank,
+        )
 
     def _fault_steps(self, row: FaultRow) -> Iterator[Step]:
         fault = self._faults.get(row.occurrence)
@@ -302,22 +346,24 @@ class _Drawing:
         row = message.row
         if row.process == row.dest or not self._clients.isdisjoint((row.process, row.dest)):
             return False
-        is_evidence = row.id in self._scene.evidence_messages
-        return is_evidence or (not message.is_periodic and self._is_in_scene(row.time, message.thread, row.type))
+        is_wanted = row.id in self._scene.evidence_messages or row.id in self._explaining
+        return is_wanted or (not message.is_periodic and self._is_in_scene(row.time, message.thread, row.type))
 
     def _arrow(self, message: Sent, time_ns: int, remark: str, *, is_late: bool) -> Arrow:
         row = message.row
-        is_aimed_at = any("match" in self._faults[number].row.details for number in message.faults & set(self._faults))
-        rank = Rank.CLUE if is_aimed_at or is_late or message.thread in self._scene.evidence_calls else Rank.STEP
+        faults = [self._faults[number].row for number in message.faults if number in self._faults]
+        is_aimed_at = any("message" in (fault.details.get("match") or {}) for fault in faults)
+        is_clue = is_aimed_at or is_late or row.id in self._explaining or message.thread in self._scene.evidence_calls
+        rank = Rank.CLUE if is_clue else Rank.STEP
         return Arrow(
             time_ns=time_ns,
             senders=(row.process,),
             receivers=(row.dest,),
             label=words_for(row.type, message.fields, self._info.message_captions.get(row.type)),
-            arrived_ns=time_ns if is_late else message.delivered_ns or 0,
+            arrived_ns=time_ns if remark else message.delivered_ns or 0,
             lost=frozenset([row.dest] if message.lost_because else []),
             remark=remark,
-            is_hit=bool(remark),
+            is_marked=bool(remark),
             is_answer=row.in_reply_to is not None,
             rank=Rank.ESSENTIAL if row.id in self._scene.evidence_messages else rank,
             topic=row.type,
@@ -329,7 +375,7 @@ class _Drawing:
         if delivery.time_ns != message.delivered_ns:
             yield self._arrow(message, delivery.time_ns, "duplicate", is_late=True)
         elif _is_late(message):
-            yield self._arrow(message, delivery.time_ns, "arrives late", is_late=True)
+            yield self._arrow(message, delivery.time_ns, "arrives only now", is_late=True)
 
     def _event_steps(self, event: Emitted) -> Iterator[Note]:
         row = event.row
@@ -341,7 +387,11 @@ class _Drawing:
 
         caption = self._info.event_captions.get(row.event)
         is_evidence = row.id in self._scene.evidence_events
-        is_of_leader = row.event in (self._info.leader_event, self._info.stepped_down_event)
+        kinds: dict[str | None, NoteKind] = {
+            self._info.leader_event: "leads",
+            self._info.stepped_down_event: "steps-down",
+        }
+        is_of_leader = row.event in kinds
         # What happens only once or twice per node matters, whichever operation set it off.
         per_node = self._event_counts[row.event] / len(self._info.nodes)
         is_rare = per_node <= 2 and "gid" not in row.fields
@@ -353,14 +403,30 @@ class _Drawing:
                 time_ns=row.time,
                 lifelines=(row.node,),
                 text=words_for(row.event, row.fields, caption),
-                kind="leader" if is_of_leader else "event",
+                kind=kinds.get(row.event, "event"),
+                is_evidence=is_evidence,
                 rank=Rank.ESSENTIAL if is_evidence else rank,
                 topic=row.event,
             )
 
 
+def _term_of(message: Sent) -> int:
+    term = message.fields.get("term", message.fields.get("epoch"))
+    return term if isinstance(term, int) else 0
+
+
 def _is_late(message: Sent) -> bool:
     return bool(message.faults) and (message.delivered_ns or 0) - message.row.time > MIN_LATE_NS
+
+
+def _on_lifelines(steps: Sequence[Step], names: Sequence[str]) -> Iterator[Step]:
+    """Leave out what concerns only nodes without a lifeline."""
+    for step in steps:
+        shown = tuple(name for name in step.lifelines if name in names)
+        if shown == step.lifelines:
+            yield step
+        elif shown and isinstance(step, Note):
+            yield replace(step, lifelines=shown)
 
 
 def _lifelines(recording: Recording, steps: Sequence[Step], wall: FaultPeriod | None) -> list[Lifeline]:
@@ -378,13 +444,10 @@ def _lifelines(recording: Recording, steps: Sequence[Step], wall: FaultPeriod | 
 
     start_ns = steps[0].time_ns if steps else 0
     leaders = {term.node for term in terms_of(recording) if term.start_ns < start_ns <= term.end_ns}
-    # Roles that every node has do not tell the nodes apart. If there are no others, the main one stands for them.
-    shared = [role for role, nodes in info.placement.items() if len(nodes) == len(info.nodes)]
-    roles = [role for role in info.placement if role not in shared] or (shared[:1] if info.leader_event else shared)
-    lifelines = [
-        Lifeline(
-            name, ("leader",) if name in leaders else tuple(role for role in roles if name in info.placement[role])
-        )
-        for name in names
-    ]
+    # Roles that every node has do not tell the nodes apart. Beside "leader", the main role stands for all.
+    roles = [role for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)] or list(info.placement)
+    lifelines = []
+    for name in names:
+        own_roles = tuple(role for role in roles if name in info.placement[role])[: 1 if info.leader_event else None]
+        lifelines.append(Lifeline(name, ("leader",) if name in leaders else own_roles))
     return [Lifeline(CLIENT)] * (CLIENT in weights) + lifelines + [Lifeline(FAR_CLIENT)] * (FAR_CLIENT in weights)

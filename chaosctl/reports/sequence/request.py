@@ -39,7 +39,7 @@ def _arrow(hop: Hop) -> Arrow:
         label=printable(hop.label, MAX_LABEL_CHARS),
         lost=frozenset([hop.receiver] if hop.is_lost else []),
         remark=printable(remark),
-        is_hit=hop.fault is not None,
+        is_marked=hop.fault is not None,
         is_answer=hop.is_answer,
         rank=Rank.ESSENTIAL if hop.fault else Rank.CLUE if is_clue else Rank.STEP,
     )

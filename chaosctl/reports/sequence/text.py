@@ -21,7 +21,7 @@ WORDS_COLUMNS = 26
 
 LIFELINES = {"running": "│", "leader": "┃", "paused": "┊", "down": " "}
 
-TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●✗⋮╏", "|H:+++-<>*x:#")
+TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
 
 
 def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int = ROWS) -> list[str]:
@@ -101,7 +101,7 @@ def _draw_arrow(canvas: list[str], arrow: Arrow, columns: Mapping[str, int]) -> 
 
 def _draw_note(canvas: list[str], note: Note, columns: Mapping[str, int]) -> tuple[int, int, str]:
     """Return the columns of its first and last mark, and its words."""
-    sign = {"fault": "✗", "violation": "✗", "gap": "⋮"}.get(note.kind, "●")
+    sign = {"fault": "✗", "violation": "✗", "pause": "‖", "gap": "⋮"}.get(note.kind, "!" if note.is_evidence else "●")
     marked = sorted(columns[name] for name in note.lifelines) or [0]
     for column in marked:
         canvas[column] = sign

@@ -30,7 +30,8 @@ MAX_ROWS = 60_000
 REACTION_NS = 3 * NS_PER_MS
 """How soon a real process reacts to a message. A simulated node reacts in the same instant."""
 
-MAX_REMEMBERED_DELIVERIES = 64
+MAX_REMEMBERED = 32
+"""Deliveries per node."""
 
 WORK_ID_FIELDS = ("gid", "message", "task")
 
@@ -49,6 +50,8 @@ class Sent:
     fields: dict[str, Any]
     thread: Thread
     is_periodic: bool
+    request: "Sent | None"
+    """The message that it answers."""
     lost_because: str = ""
     delivered_ns: int | None = None
     faults: set[int] = field(default_factory=set)
@@ -69,6 +72,8 @@ class Emitted:
 
     row: EventRow
     thread: Thread
+    received: list[Sent]
+    """The messages that the node had just received, in order."""
 
 
 Entry = Sent | Delivered | Emitted | FaultRow | Operation
@@ -97,10 +102,9 @@ class _Tracker:
         self._requests: dict[tuple[str, int | None], Sent] = {}  # By sender and msg_id.
         self._operations: dict[str, Thread] = {}  # The latest of each client.
         self._transactions: dict[str, Thread] = {}
+        self._deliveries: defaultdict[str, deque[Delivered]] = defaultdict(lambda: deque(maxlen=MAX_REMEMBERED))
         self._event_ids: set[str] = set()
-        self._causes: defaultdict[str, deque[tuple[int, Thread]]] = defaultdict(
-            lambda: deque(maxlen=MAX_REMEMBERED_DELIVERIES)
-        )
+        self._causes: defaultdict[str, deque[tuple[int, Thread]]] = defaultdict(lambda: deque(maxlen=MAX_REMEMBERED))
 
     def entry(self, row: Operation | EventRow | MessageRow | FaultRow) -> Entry | None:
         match row:
@@ -124,7 +128,7 @@ class _Tracker:
         else:
             thread = self._thread_of(row.process, row.time, fields)
         is_periodic = row.type in self._info.periodic_messages
-        message = self._messages[row.id] = Sent(row, fields, None if is_periodic else thread, is_periodic)
+        message = self._messages[row.id] = Sent(row, fields, None if is_periodic else thread, is_periodic, request)
         self._requests[row.src or row.process, row.msg_id] = message
         return message
 
@@ -139,9 +143,11 @@ class _Tracker:
         message.lost_because = ""
         if message.delivered_ns is None:
             message.delivered_ns = row.time
+        delivery = Delivered(row.time, message)
+        self._deliveries[message.row.dest].append(delivery)
         if not message.is_periodic:
             self._causes[message.row.dest].append((row.time, message.thread))
-        return Delivered(row.time, message)
+        return delivery
 
     def _emitted(self, row: EventRow) -> Emitted | None:
         if row.role == RUNNER and row.event == "synced":
@@ -154,7 +160,8 @@ class _Tracker:
             return None
         if row.id:
             self._event_ids.add(row.id)
-        return Emitted(row, self._thread_of(row.node, row.time, row.fields))
+        received = [last.message for last in self._deliveries[row.node] if row.time - last.time_ns <= REACTION_NS]
+        return Emitted(row, self._thread_of(row.node, row.time, row.fields), received)
 
     def _thread_of(self, node: str, time_ns: int, fields: dict[str, Any]) -> Thread:
         recent = (thread for at_ns, thread in reversed(self._causes[node]) if 0 <= time_ns - at_ns <= self._reaction_ns)

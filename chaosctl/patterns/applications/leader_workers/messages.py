@@ -268,7 +268,7 @@ class Done(Message):
 
     held: HeldTask
 
-    caption = "done"
+    caption = "done, task {held.task}"
 
 
 class Release(Message):
@@ -276,7 +276,7 @@ class Release(Message):
 
     task: int
 
-    caption = "release"
+    caption = "release, task {task}"
 
 
 class Recall(Message):
@@ -313,6 +313,14 @@ class SteppedDown(Event):
     why: str
 
     caption = "steps down"
+
+
+class Loading(Event):
+    """A cold standby began to start its service, and to read a checkpoint with this many tasks."""
+
+    tasks: int
+
+    caption = "starts up, loads a checkpoint of {tasks} tasks"
 
 
 class Promoted(Event):

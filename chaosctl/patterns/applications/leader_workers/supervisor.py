@@ -47,6 +47,7 @@ from chaosctl.patterns.applications.leader_workers.messages import (
     Joined,
     Lead,
     LeadsEpoch,
+    Loading,
     Order,
     Promoted,
     Reason,
@@ -131,6 +132,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
 
     async def load(self) -> None:
         """Take the time that a cold standby needs to start its service, and to read its checkpoint."""
+        self.emit(Loading(tasks=len(self.entries)))
         await self.sleep(self.options.start_cost + len(self.entries) / self.options.load_rate)
         self.is_loaded = True
 
