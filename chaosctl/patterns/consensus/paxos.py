@@ -21,6 +21,9 @@ from chaosctl.node.messages import Message, RpcError
 from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants, majority
 from chaosctl.node.role import Role
 
+MAX_BACKOFF_GROWTH = 20
+"""A proposer's backoff stops doubling at this multiple of the first."""
+
 # Messages: the two phases of section 2.2, then what learners and clients need.
 
 
@@ -292,7 +295,7 @@ class Proposer(Role["PaxosOptions"]):
             return
         self.phase, self.round = IDLE, max(self.round, refused.promised[0])
         await self.sleep(self.random.uniform(0, self.backoff))
-        self.backoff = min(2 * self.backoff, self.options.backoff_max)
+        self.backoff = min(2 * self.backoff, MAX_BACKOFF_GROWTH * self.options.backoff)
         await self.prepare()
 
     async def retransmit(self, ballot: Ballot) -> None:
@@ -471,9 +474,7 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
     retransmit: Timeout = 0.05
     """Time until an unanswered request is sent again."""
     backoff: Pause = 0.01
-    """After a refusal, a proposer waits for a random part of this time. It doubles with each refusal."""
-    backoff_max: Pause = 0.2
-    """Limit of this doubling."""
+    """After a refusal, a proposer waits for a random part of this time. It doubles each time, up to 20-fold."""
     proposers: Literal["duelling", "distinguished"] = "duelling"
     """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
     answers (2.4).

@@ -486,10 +486,13 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     """Time until an unconsumed message is delivered again."""
     max_deliveries: int = 16
     """Failed deliveries after which a message becomes a dead letter."""
-    forward_timeout: Timeout = 0.3
-    """How long a node waits for the answer to a request that it forwards."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
+
+    @property
+    def forward_timeout(self) -> float:
+        """How long a node waits for the answer to a request that it forwards, in seconds."""
+        return 3 * self.retry
 
 
 def place_roles(nodes: list[str]) -> Placement:

@@ -29,7 +29,10 @@ class OutboxOptions(AccountOptions, frozen=True):
     """Attempts after which a message becomes a dead letter."""
     reconcile: Interval = 0.5
     """How often nodes compare sent and received messages."""
-    forward_timeout: Timeout = 0.2
-    """How long a node waits for the answer to a request that it forwards."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
+
+    @property
+    def forward_timeout(self) -> float:
+        """How long a node waits for the answer to a request that it forwards, in seconds."""
+        return 2 * self.retry
