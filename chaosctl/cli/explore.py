@@ -3,8 +3,8 @@
 A point is a named place in a role's code, such as just before a disk write. A schedule is the fault, or pair of
 faults, of one run.
 
-There are two searches. A pattern is simulated once per schedule, on all cores. An *application*, which consists of the
-user's own services and real databases, cannot be simulated. It runs on real processes, and gets one fault at a time.
+There are two searches. A pattern is simulated once per schedule, on all cores. An application cannot be simulated. It
+runs on real processes, and gets one fault at a time.
 """
 
 from functools import partial

@@ -2,9 +2,6 @@
 
 A check is a class that implements `check.Check`, and a line in `CHECKS`. Its module is imported on first use.
 `verdict.decide` runs the checks of an experiment and combines their results.
-
-A *finding* is a result other than a pass. It is *violated* if nothing can repair it, such as a transfer that was
-applied twice. It is *overdue* if more time could, such as a transfer that is not applied yet (`verdict.result`).
 """
 
 import inspect

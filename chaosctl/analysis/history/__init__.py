@@ -3,8 +3,7 @@
     runner ──> recorder ──> run folder ──> stored_run ──> Recording ──> checks, metrics, reports
     a history of another tool ───────────> importing ───────┘
 
-A *run* is one execution of an experiment. The *runner* conducts it: it starts the nodes, lets clients send operations,
-and injects faults. All that it observes becomes rows of the run's logs, and a `Recording` holds these rows.
+All that the runner observes becomes rows of the run's logs, and a `Recording` holds these rows.
 
 - Rows and files: `records` defines the rows, and `folder` the files that hold them.
 - Schemas of results: `findings`, `measurements`, `exploration` and `search_documents`.

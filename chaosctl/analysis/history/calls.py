@@ -9,7 +9,6 @@ completion. `f` is the operation's name. Its outcome is `ok` if it took effect a
     process 0  ok      write 1  ─┘
 
 An operation is *due* when the workload wants it sent. It may be sent later, for example if all clients are busy.
-A *final read* comes at the end of the run, after the workload has stopped, and shows the state that was left.
 """
 
 from typing import Any, NamedTuple
@@ -108,9 +107,9 @@ def successful_calls(recording: Recording, f: str, *, final: bool = False) -> li
 def workload_calls(recording: Recording) -> list[Call]:
     """Return the calls that count for availability and latency.
 
-    This leaves out three kinds of operations that the runner adds to the workload: the *preflight*, which tests the
-    setup before time 0; *probes*, such as retries; and the final reads. It also leaves out operations that were still
-    within their timeout when an interrupted run ended, because they might have succeeded.
+    This leaves out three kinds of operations that the runner adds to the workload: the preflight, probes and the final
+    reads. It also leaves out operations that were still within their timeout when an interrupted run ended, because
+    they might have succeeded.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
     calls = []

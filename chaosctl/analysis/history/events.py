@@ -3,12 +3,11 @@
     for vote in events_of(recording, Voted):
         print(vote.node, vote.term, vote.candidate)
 
-An *event* is a node's report of something that it did, or an observation of the runner, which conducts the run. Events
-are in the order in which the runner read them, which says nothing about their real order on different nodes.
+Events are in the order in which the runner read them, which says nothing about their real order on different nodes.
 
 A node saves a *durable* event on its disk, so that a crash cannot lose it. After a restart, it may send that event late
-or a second time. So events have IDs: "n1/0/17" is event 17 of node n1 in its *incarnation* 0, before any restart.
-With these IDs, `events_of` drops the repeats, and `group_by_node` restores each node's own order.
+or a second time. So events have IDs: "n1/0/17" is event 17 of node n1 in its incarnation 0. With these IDs, `events_of`
+drops the repeats, and `group_by_node` restores each node's own order.
 """
 
 from collections import defaultdict

@@ -4,8 +4,8 @@
     phase          before   faults after faults after
     all          |---------- duration -----------|  grace period
 
-Metrics are reported for each phase and side. `duration` is the time in which the experiment injects its faults. In the
-*grace period* after it, all faults have ended and the clients continue, so that the system can recover.
+Metrics are reported for each phase and side. `duration` is the time in which the experiment injects its faults. The
+grace period follows it.
 
 A partition has sides if it splits the nodes into two or more groups. A side with more than half of the nodes is the
 majority, and every other side is a minority.

@@ -6,9 +6,6 @@ Facts that several checks derive from a recording are computed once, with `cache
     0                        load_end_ns                           end_ns
     |------- duration -------|----------- grace period ------------|  settle, then final reads
      clients and faults       clients only: the system recovers
-
-The system under test is one of the built-in protocols (a *pattern*), or the user's own: a node program, a *service*
-such as a database, or an *application* that consists of several services.
 """
 
 from collections.abc import Callable, Iterable, Iterator

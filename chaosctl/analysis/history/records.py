@@ -5,8 +5,8 @@
     messages.jsonl.gz   MessageRow   every message on the network
     faults.jsonl        FaultRow     when each fault started and ended
 
-The *runner* conducts a run and writes these files. It greets each node with the message `init`. Times are nanoseconds
-since time 0, the moment when every node had answered that or timed out.
+The runner writes these files. It greets each node with the message `init`. Times are nanoseconds since time 0, the
+moment when every node had answered that or timed out.
 """
 
 from collections.abc import Iterator
@@ -79,7 +79,7 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     overhead: int = 0
     """In the answer of a real service, nanoseconds that chaosctl itself added. Latency excludes them; `time` does not.
 
-    They were spent in timers, in pipes, and in the *adapter*, the process that passes operations to the service.
+    They were spent in timers, in pipes, and in the adapter.
     """
     refused: bool = False
     """Whether it failed by a rule of the application, such as a lack of funds."""

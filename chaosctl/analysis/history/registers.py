@@ -1,8 +1,8 @@
 """Reads and writes of a key-value store: how stale each read was, and which values survived the run.
 
 Staleness comes from the clients' history alone, so it means the same for every store. One write overwrites another if
-it was invoked after the other one was acknowledged. An *indeterminate* write, whose client got no clear answer, is
-never known to be overwritten. So a read counts as stale only if no order of the writes explains it.
+it was invoked after the other one was acknowledged. An indeterminate write is never known to be overwritten. So a read
+counts as stale only if no order of the writes explains it.
 
     write 1   |---|
     write 2     |-----|                  concurrent with write 1, so it may have come first

@@ -8,7 +8,7 @@ of an exchange carries the request's ID, all its messages belong to the request.
 brings in its BEGIN and COMMIT.
 
 Some work refers to the request only by another key, such as the number of a row, and is usually not found. The
-exception is a *trial*, a single request with a fault aimed at one of its messages. That message is always included.
+exception is the message at which a trial aims its fault, which is always included.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,6 @@
 """The record of a trial, and what went wrong in it.
 
-In a *trial*, the runner sends one request to an application, injects one fault, and waits for recovery. One run has
-many trials, and the IDs of the requests keep them apart.
+One run has many trials, and the IDs of the requests keep them apart.
 
 An *effect* is something that a request should cause, such as a payment. A *contract* says which effects an operation
 must have, and a *trace* counts the effects that were found for one ID. `effects.py` defines these.

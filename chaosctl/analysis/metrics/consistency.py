@@ -3,8 +3,8 @@
 `history/visibility/` compares reads with writes, in the same way for patterns, programs and servers. Events of the
 nodes add what no read can show, such as the messages that a broker dropped.
 
-A read is *stale* if it misses a write that was acknowledged before the read began. At the end of a run, when the system
-has had time to recover, clients make *final reads*. A write that even those miss is *lost*:
+A read is *stale* if it misses a write that was acknowledged before the read began. A write that even the final reads
+miss is *lost*:
 
     write 1 acknowledged     read misses it     final read misses it
                              stale read         lost write

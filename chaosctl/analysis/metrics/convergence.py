@@ -3,9 +3,8 @@
     write acknowledged     read misses it     read misses it     read shows it
     |---------------- lag --------------------|
 
-For the values of a store, `history/visibility/` says which reads missed which writes. At the end of a run, when the
-system has had time to recover, clients make *final reads*. If even those miss a write, its lag is an open interval.
-The lags of transfers, orders and repairs come from the events of the nodes.
+For the values of a store, `history/visibility/` says which reads missed which writes. If even the final reads miss a
+write, its lag is an open interval. The lags of transfers, orders and repairs come from the events of the nodes.
 """
 
 from typing import ClassVar

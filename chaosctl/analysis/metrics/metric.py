@@ -7,8 +7,8 @@ for each part of the run that it can measure. The usual parts are the *phases*:
     |   before   |   faults   |              after              |
     |------------------ all -----------------|
 
-Faults happen during the experiment's `duration`. In the *grace period*, clients go on without faults so that the system
-can recover. Rates and shares for `all` leave that period out, because a longer one would make them look better.
+Faults happen during the experiment's `duration`. Rates and shares for `all` leave the grace period out, because a
+longer one would make them look better.
 
 Most metrics collect their observations, and pass them to one of three functions:
 

@@ -8,8 +8,8 @@ All checks pass easily if nothing happens. So `decide` also asks for each reason
 A run with a gap cannot pass, whatever its checks say. It can still fail. A run that did not go as planned has a gap
 too, for example if it was interrupted or a node never started.
 
-The rules differ for a *pattern*, which is a system built into chaosctl, and a user's own system. A *service* is a
-user's system whose nodes are servers, so that chaosctl sees their connections but not their messages.
+The rules differ for a pattern and a user's own system. Of a service, chaosctl sees the connections but not the
+messages.
 """
 
 from collections import defaultdict

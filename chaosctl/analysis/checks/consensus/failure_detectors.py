@@ -1,8 +1,7 @@
 """The two properties of an eventually perfect failure detector, with the grace period as the bound for "eventually".
 
-The *grace period* is the time that an experiment gives the system to recover. The properties are those of
-T. Chandra, S. Toueg, "Unreliable Failure Detectors for Reliable Distributed Systems" (1996). How fast and how accurate
-a detector is before that is measured in `metrics.failover`.
+The properties are those of T. Chandra, S. Toueg, "Unreliable Failure Detectors for Reliable Distributed Systems"
+(1996). How fast and how accurate a detector is before that is measured in `metrics.failover`.
 
 A *monitor* is a node that runs a detector. It *suspects* a node that seems to have crashed, and otherwise *trusts* it.
 A `Watch` is one monitor with one node that it watches. With a grace period of 1 s:

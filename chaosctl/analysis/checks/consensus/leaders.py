@@ -1,7 +1,7 @@
 """Checks that an election settles: after the grace period there is one leader, and all members know it.
 
-The *grace period* is the last part of a run, in which the system recovers from the faults. The checks apply to any
-election algorithm, and read only the events with which nodes claim, name and give up leadership.
+The checks apply to any election algorithm, and read only the events with which nodes claim, name and give up
+leadership.
 
 A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
 short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a

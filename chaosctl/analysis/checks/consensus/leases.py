@@ -1,13 +1,12 @@
 """The check `leases-disjoint`: no two nodes hold a lease at the same time.
 
-A *lease* is leadership for a limited time (C. Gray and D. Cheriton, "Leases", 1989). Its *fencing token* is a number
-that grows with each new holder. A lease ends when it expires, or when its holder steps down or crashes:
+A *lease* is leadership for a limited time (C. Gray and D. Cheriton, "Leases", 1989). A lease ends when it expires, or
+when its holder steps down or crashes:
 
     0.0 s    n1 acquires the lease for 1 s
     0.8 s    n2 acquires the lease            violation: n1 may still act on its own
 
-Nodes measure the duration with their own clocks, which may drift. So the check uses the clock of the runner, the
-chaosctl process that starts the nodes and records their events.
+Nodes measure the duration with their own clocks, which may drift. So the check uses the clock of the runner.
 """
 
 from collections.abc import Iterator

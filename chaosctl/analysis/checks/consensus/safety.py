@@ -3,7 +3,7 @@
 A value is *chosen* once a quorum of acceptors has accepted it under one ballot, even if no node learns that.
 Acceptances of the same value under different ballots do not add up.
 
-A *slot* is one decision, such as a position in a log. A *ballot* numbers a proposer's attempt. With three acceptors:
+With three acceptors:
 
     ballot 1    n1 and n2 accept "x"    "x" is chosen
     ballot 2    n2 and n3 accept "y"    violation: "y" is chosen for the same slot

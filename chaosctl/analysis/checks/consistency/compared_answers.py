@@ -7,7 +7,7 @@ zero.
     write 5, read 5           1 compared
     write 5, read null        1 compared: the read could have shown the write
 
-The count adds up over all objects of a history, such as the keys of a store (see `objects` and `steps`).
+The count adds up over all objects of a history.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,13 +1,12 @@
 """Chooses the model against which a consistency check compares a history, and sets the model's initial state.
 
-A *model* says how a data type, such as a register or a queue, behaves without concurrency. If the user names none,
-chaosctl infers it from the operations. Their names are not always enough, so the form of the values counts too:
+If the user names no model, chaosctl infers it from the operations. Their names are not always enough, so the form of
+the values counts too:
 
     add 1, read [1]    a set
     add 1, read 1      a counter
 
-A history may act on several independent *objects* of that type, such as the keys of a store (see `objects`). Each
-object can have its own initial value, so each gets a model of its own.
+Each object can have its own initial value, so each gets a model of its own.
 """
 
 from collections.abc import Hashable, Sequence

@@ -9,7 +9,6 @@ write of 1 and then a write of 2 to the same key. A later read is judged like th
     nothing    allowed          allowed before the final reads
     3          violation        violation
 
-The *final reads* come at the end of the run, when the nodes have had time to exchange all writes.
 The argument of a write and the result of a read are [key, value].
 """
 

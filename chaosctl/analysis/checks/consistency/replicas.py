@@ -1,7 +1,7 @@
 """Checks for eventually consistent stores: replicas converge, keep acknowledged updates, and revive nothing.
 
-They use the *final reads*, which ask every node for every key at the end of the run. An update that such a read lacks
-may still be on its way. So most findings are *overdue*: they fail only if the replicas had enough time to catch up.
+They use the final reads of every key on every node. An update that such a read lacks may still be on its way. So most
+findings are *overdue*: they fail only if the replicas had enough time to catch up.
 
 Operations have values of the form [key, value]. For example, after the acknowledged operations add 1, add 2 and
 remove 1, a set must be read as [2]:

@@ -1,8 +1,7 @@
 """Checks for a replicated counter with the operations `add` and `read`.
 
-`counter-sums` asks for eventual consistency. Reads may be stale, but the *final reads*, which chaosctl sends to every
-node at the end, must have every acknowledged add. Unlike Maelstrom's check, it also requires each earlier read to be
-within what the adds so far allow. An add without an answer is *indeterminate*: it may or may not have taken effect.
+`counter-sums` asks for eventual consistency. Reads may be stale, but the final reads must have every acknowledged add.
+Unlike Maelstrom's check, it also requires each earlier read to be within what the adds so far allow.
 
     add 1: ok    add 2: no answer    a final read may be 1 or 3, but not 2
 

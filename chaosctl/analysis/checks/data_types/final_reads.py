@@ -1,8 +1,7 @@
 """Finds the final reads of a set or a counter, for the checks in `sets` and `counters`.
 
-At the end of a run, chaosctl gives the system time to recover, and then reads from every node. These *final reads* must
-show all acknowledged updates. A node that answers no final read is *unread*. It may be down and have the only copy of
-an update that it acknowledged, so the checks do not require that update on other nodes.
+Final reads must show all acknowledged updates. A node that answers no final read is *unread*. It may be down and have
+the only copy of an update that it acknowledged, so the checks do not require that update on other nodes.
 
 An *imported* history was recorded by another tool, such as Jepsen. It may neither list its nodes nor mark final reads.
 """

@@ -1,7 +1,7 @@
 """The check `set-full`, for a grow-only set and for broadcast, which is a set of messages.
 
 An element is *known* once its add was acknowledged or a read returned it. A later read without it is *stale*, which is
-allowed. At the end of the run, each node answers a *final read*. If that lacks the element, it is *lost*:
+allowed. If a node's final read lacks the element, it is *lost*:
 
     add 1: ok    add 2: ok    read [2]: stale    final read [2]: 1 is lost
 

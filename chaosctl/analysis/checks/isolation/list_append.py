@@ -12,8 +12,8 @@ and 6.
 An edge from a to b is ww if b appended after a, wr if b read up to an element of a, and rw if a missed an append of b.
 The module also reports the anomalies that need no cycle, such as a read of an element that nobody appended.
 
-A transaction is *indeterminate* if its client got no answer. It counts as committed if a read shows an element of it.
-Explanations are format strings: the report later replaces {T7}, {a} and {b} with short names for the transactions.
+An indeterminate transaction counts as committed if a read shows an element of it. Explanations are format strings: the
+report later replaces {T7}, {a} and {b} with short names for the transactions.
 """
 
 from collections import Counter, defaultdict

@@ -13,8 +13,8 @@ and the version that T3 read (rw). If T2 had written without reading, neither ed
 For small histories, `saturation` derives more edges from combinations of reads. The module also reports the anomalies
 that need no cycle, such as a read of a value that nobody wrote.
 
-A transaction is *indeterminate* if its client got no answer. It counts as committed if a read shows a value of it.
-Explanations are format strings: the report later replaces {T7}, {a} and {b} with short names for the transactions.
+An indeterminate transaction counts as committed if a read shows a value of it. Explanations are format strings: the
+report later replaces {T7}, {a} and {b} with short names for the transactions.
 """
 
 from collections import defaultdict

@@ -6,9 +6,8 @@ answer repeats the request, with the values of the reads filled in:
     request    [["r", "x", null], ["append", "x", 3]]
     answer     [["r", "x", [1, 2]], ["append", "x", 3]]
 
-The code calls the first element `f`, as Jepsen does. A transaction succeeds, fails, or is *indeterminate*: its client
-got no answer, so it may or may not have committed. Only a successful one has results for its reads. Of the others we
-keep only the writes, which someone else may have read.
+The code calls the first element `f`, as Jepsen does. Only a successful transaction has results for its reads. Of the
+others we keep only the writes, which someone else may have read.
 """
 
 from collections.abc import Hashable, Iterable

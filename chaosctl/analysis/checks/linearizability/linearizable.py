@@ -1,7 +1,6 @@
 """The check `linearizable`: splits a history into objects, and searches for a valid order of each one's operations.
 
 An order is valid if it explains every answer, and if an operation that ended before another began also comes first.
-An *object* is what one key holds, such as a register or a queue. A *model* says how it behaves without concurrency.
 
 Linearizability is local: a history is linearizable exactly if the history of each object is (M. Herlihy and J. Wing,
 1990, theorem 1). So each key of a store gets its own search, which is far smaller than one over all keys.

@@ -1,7 +1,6 @@
 """Prepares an imported history of a lock for the `linearizable` check, by finding each operation's owner and token.
 
-An imported history comes from another tool, such as Jepsen. A *fencing token* is a number that the lock hands out with
-each acquire, and that must grow from one holder to the next.
+A *fencing token* is a number that the lock hands out with each acquire, and that must grow from one holder to the next.
 
 The model `OwnerAwareMutex` expects every value as [owner, fencing token]. Histories name these in different ways: in
 the request or only in the answer, and under different field names. Here one client process sends both operations:

@@ -6,7 +6,7 @@ its result in this state. `f` is the name of the operation, as in Jepsen's histo
     Register().apply(1, "cas", (1, 2))  # 2
     Register().apply(2, "read", 1)      # IMPOSSIBLE
 
-An operation is *indeterminate* if its client got no answer. It may have taken effect, with any result.
+An indeterminate operation may have taken effect, with any result.
 
 Only `operations` and `apply` are required. The other members of `Model` have three purposes:
 

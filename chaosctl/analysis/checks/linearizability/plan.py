@@ -12,8 +12,8 @@ returns, and then only among the *pending* operations: those that were invoked a
 The read reuses the bit of `write 2`, so the ints stay small however long the history is. States and operations are
 numbered too (`Transitions`), so the search never hashes or compares the values themselves.
 
-An operation is *indeterminate* if its client got no answer. It stays pending for ever, and may take effect or not.
-An update is *blind* if its effect does not depend on the state: a write is blind, and a compare-and-set (cas) is not.
+An indeterminate operation stays pending for ever, and may take effect or not. An update is *blind* if its effect does
+not depend on the state: a write is blind, and a compare-and-set (cas) is not.
 """
 
 import sys

@@ -10,8 +10,8 @@ A `Step` is one operation. The reduction has two stages:
 
 For the report, `valid_answers` also finds out what a wrong read could have returned instead.
 
-Each question is answered by a search for a valid order. Its budget counts *configurations*, the nodes of the search
-tree. A search that runs out of budget only leaves the counterexample larger.
+Each question is answered by a search for a valid order. A search that runs out of budget only leaves the counterexample
+larger.
 """
 
 from collections.abc import Hashable

@@ -1,7 +1,7 @@
 """Checks for atomic commit: all participants reach the same outcome, apply it once, and release what they hold.
 
 A participant that contradicts another one is a violation. One that has not followed the decision yet is only *overdue*:
-that fails a check if the system had enough time. After the clients stop, it gets a *grace period* to finish its work.
+that fails a check if the system had enough time.
 
 The properties are from J. Gray and L. Lamport, "Consensus on Transaction Commit" (2006), section 2. Heuristic decisions
 are from X/Open, "Distributed Transaction Processing: The XA Specification" (1991): they may break atomicity, but the

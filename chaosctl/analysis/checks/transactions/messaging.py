@@ -7,8 +7,7 @@ For example, a broker acknowledges a message that it has only in memory, and cra
 so the consumer never receives it. That fails `acknowledged-messages`, even if a reconciler later repairs the transfer
 that the message carried.
 
-Both checks look at the end of the *grace period*, the time that the system gets to finish its work after the clients
-stop. A message that has not arrived by then is *overdue*. That fails a check only if the system had enough time.
+Both checks look at the end of the grace period. A message that has not arrived by then is overdue.
 """
 
 from operator import attrgetter

@@ -1,8 +1,7 @@
 """The check `no-overdraft`: transfers between accounts never leave a balance below zero.
 
-It looks in two places. An *audit* is a client's read of all balances on one node, and shows a negative balance
-directly. But an overdraft may be over before the next audit. So if the nodes report their commits, the check also
-replays them:
+It looks in two places. An audit shows a negative balance directly. But an overdraft may be over before the next audit.
+So if the nodes report their commits, the check also replays them:
 
     a0 opens with 10
     commit a0 -15    violation: a0 holds -5

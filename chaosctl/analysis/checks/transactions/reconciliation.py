@@ -7,8 +7,8 @@ check knows which discrepancies are real, because they have only two causes:
 - The message broker lost a message that it had acknowledged. The reconciler may report this.
 
 A report of anything else is a violation, since its repair would move money that was never missing. Damage without a
-report is *overdue*: it fails the check only if the reconciler had enough time. If a crash erased a disk, the check no
-longer knows which records are damaged, so neither kind of finding fails it.
+report is overdue. If a crash erased a disk, the check no longer knows which records are damaged, so neither kind of
+finding fails it.
 """
 
 from typing import NamedTuple

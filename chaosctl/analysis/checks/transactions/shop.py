@@ -1,7 +1,6 @@
 """Checks for a shop whose storefronts, stocks and payments are only eventually consistent (BASE).
 
-At the end of the run, each part answers a *final read*. These reads must agree with each other, and with the answers
-that customers received:
+The final reads of the parts must agree with each other, and with the answers that customers received:
 
 - `books`, from each storefront: [order number, item, status] for every order.
 - `sales`, from each stock: [order number, item] for every unit sold.
@@ -13,8 +12,6 @@ A *storefront* takes orders, and a *stock* holds units of items. Each order must
     filled     yes     yes        settled
     filled     yes     no         overdue: the charge may still come
     refused    no      yes        violation
-
-An *overdue* finding fails a check only if the shop had enough time to resolve it.
 """
 
 from collections import Counter

@@ -3,8 +3,8 @@
 A state is an event's name, followed by its decision if it has one: "prepared", "decided abort". A *compensation* is a
 transaction that undoes an earlier one, and its states end with "back": "committed back".
 
-A *pattern*, the built-in algorithm under test, declares the table. For each state, it lists every state that may come
-at any later time, not only the next one. So if a crash loses the event in between, the others still fit the table.
+The pattern declares the table. For each state, it lists every state that may come at any later time, not only the next
+one. So if a crash loses the event in between, the others still fit the table.
 
 For example, take the table {"prepared": ["committed", "aborted"], "committed": [], "aborted": []}. A node violates it
 if it reports one transaction as prepared, aborted and then committed.

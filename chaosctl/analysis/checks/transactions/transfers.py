@@ -1,8 +1,7 @@
 """Checks for transfers whose parts commit one after the other, as in sagas and outboxes.
 
 Money is in transit between the first commit and the last (D. Pritchett, "BASE: An ACID Alternative", 2008). By the end
-of the run, each transfer must be complete, compensated or repaired. One that is not is *overdue*: it fails the check
-if the system had enough time to finish it.
+of the run, each transfer must be complete, compensated or repaired. One that is not is overdue.
 
 A transfer is named by its `gid`, such as "c1-7". Its compensation is the transaction "c1-7/back". Its *legs* are the
 changes that the client asked for, by account. The history has no `gid`, so requests are matched by their legs.

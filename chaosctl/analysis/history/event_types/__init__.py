@@ -1,11 +1,10 @@
 """Typed views of the rows of events.jsonl.gz, for checks and metrics. There is one module per subject.
 
-An *event* is a record of something that happened during a run, such as a vote. Nodes emit most events. The *runner*,
-the part of chaosctl that starts the nodes and injects faults, records the others.
+Nodes emit most events, such as a vote. The runner records the others.
 
-A type here lists the fields that a reader needs, whichever program emitted the event. Other fields are ignored. The
-built-in protocols (*patterns*) emit events with classes of their own. We do not read with those, because patterns, real
-servers and users' programs share one event name and add different fields.
+A type here lists the fields that a reader needs, whichever program emitted the event. Other fields are ignored.
+Patterns emit events with classes of their own. We do not read with those, because patterns, real servers and users'
+programs share one event name and add different fields.
 
     class Voted(RecordedEvent):     # Reads the rows with "event": "voted".
         term: int

@@ -3,8 +3,6 @@
 A *term* numbers the elections, and should have at most one leader. A *lease* makes a node the leader for a limited
 time, and *grantors* are the nodes that vote on it. Each lease has a growing number, its *fencing token*. The holder
 sends the token with each write, so that a shared resource can refuse the writes of an earlier holder.
-
-Each class reads the recorded events that have its name in snake case, or its `tag`.
 """
 
 from typing import Any

@@ -1,7 +1,6 @@
 """Events that the runner records about processes, their output and the machine.
 
-The *runner* is the part of chaosctl that starts the nodes, carries their messages and injects faults. A node reads
-messages as lines of JSON on its input, and writes them to its output. Its first message is `init`.
+A node reads messages as lines of JSON on its input, and writes them to its output. Its first message is `init`.
 
 The runner writes these events with `Journal.event`, and checks and reports read them back with the same classes. An
 event's name is that of its class in snake case, or its `tag`. Times are in nanoseconds.

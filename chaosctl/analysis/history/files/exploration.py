@@ -1,6 +1,5 @@
 """The schema and the reader of explore.json: what `chaosctl explore` found in a user's application.
 
-A *trial* is one request to the application, with one fault at one of the messages that the request causes.
 All trials are part of one run, and the file is in that run's folder. Trials that go wrong in the same way form one
 `Finding`. The search then repeats such a trial alone, to see whether it goes wrong again.
 

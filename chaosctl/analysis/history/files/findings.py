@@ -3,12 +3,10 @@
 `verdict/` fills them in, and reports read them back. Field names are keys of these files. `result` is the
 verdict of one check or threshold, and `why` is always a sentence for the user.
 
-A *check* tests one guarantee, such as linearizability. A *threshold* is a limit on a metric, such as availability.
 A *baseline* holds the saved metrics of an experiment over several seeds, with which later runs are compared.
 
 A result is *suspected* if it looks like a failure, but a short run or a busy machine could also explain it. Its verdict
-is unknown. Two settings of the experiment give a run more time. In the *grace period* (`grace`), all faults have ended
-and the clients continue. During `settle`, which follows, the clients are silent.
+is unknown. The settings `grace` and `settle` give a run more time.
 
 Operations are identified by the `index` of their rows in history.jsonl.
 """

@@ -1,7 +1,6 @@
 """The JSON documents of `sweep`, `explore`, `compare` and `shrink`.
 
-These commands run an experiment many times. Each run has a *seed*, which fixes its random choices, and a *verdict*:
-pass, fail or unknown. A *worker* is a process that does some of the runs.
+These commands run an experiment many times. A *worker* is a process that does some of the runs.
 
 `search/` builds the documents and `reports/` renders them, so text, HTML and `--json` agree. Times are in seconds.
 

@@ -2,8 +2,7 @@
 
 A read *misses* a write if the write was acknowledged before the read began, and the answer shows neither the write nor
 anything that may have replaced it. "Before" is the order of the history's rows, so concurrent operations never miss
-each other. A missed write may only be late. So at the end of a run, after the faults, clients read the data once more.
-A write is *lost* if such a *final read* misses it. `losses` has the exact rules.
+each other. A missed write may only be late. It is *lost* if a final read misses it. `accesses` has the exact rules.
 
 Metrics call `visibility_of`. Each data type has one function that says what its reads miss.
 """

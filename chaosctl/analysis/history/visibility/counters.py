@@ -3,8 +3,8 @@
 Suppose that +2 and +3 were acknowledged before a read began, and +5 is concurrent with it. Then any sum from 5 to 10
 misses nothing. A read of 2 has a *gap* of 3, which the increment +3 explains.
 
-The same shortfall in a *final read*, at the end of the run, means that increments are lost. An increment may be
-negative, so a sum that is too high can miss one too.
+The same shortfall in a final read means that increments are lost. An increment may be negative, so a sum that is too
+high can miss one too.
 """
 
 from bisect import bisect_left

@@ -3,7 +3,7 @@
 A read *misses* a write that was acknowledged before the read began and that it does not show. That alone proves no
 loss, because the write may still be on its way to that node. There are two signs of a loss:
 
-- A *final read* misses the write. Clients send these at the end of the run, after the faults.
+- A final read misses the write.
 - The write was *rolled back*: after a crash, reads miss it on every node, and none returns it again. This sign finds
   losses that a final read cannot show, for example because a later write has replaced the value.
 

@@ -5,8 +5,8 @@ return all elements, so they show exactly which writes they lack:
 
     add 1, ok     add 2, ok     read returns [2]      misses the add of 1
 
-A write is *lost* if a *final read* misses it, one of those that clients send at the end of the run. `_compare_elements`
-has this common rule. Each public function adapts it to the operations of one workload.
+A write is *lost* if a final read misses it. `_compare_elements` has this common rule. Each public function adapts it to
+the operations of one workload.
 """
 
 from bisect import bisect_right
