@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 
 from benchmarks.rows import Row, Size
-from chaosctl.analysis.history.files.exploration import ApplicationExploration
+from chaosctl.analysis.history.files.search_documents import ApplicationExploration
 from chaosctl.services.backends.launch import load_server
 from chaosctl.support.errors import ExitCode
 

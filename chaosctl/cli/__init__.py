@@ -47,7 +47,7 @@ def _exit_on_interrupt(_signal: int, _frame: FrameType | None) -> None:
 
 def _report_to_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
-    from chaosctl.cli.github import report_to_github  # noqa: PLC0415 - only needed here.
+    from chaosctl.cli.output import report_to_github  # noqa: PLC0415 - only needed here.
     from chaosctl.reports.ci.github import error_annotations  # noqa: PLC0415 - slow to import.
 
     with suppress(OSError):

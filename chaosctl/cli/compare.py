@@ -16,9 +16,8 @@ import typer
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.files.search_documents import CompareDocument
 from chaosctl.analysis.metrics import METRICS
-from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results
-from chaosctl.cli.output import print_json, stdout_symbols, write_page
+from chaosctl.cli.output import file_for_github, in_github, print_json, report_to_github, stdout_symbols, write_page
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file

@@ -1,4 +1,4 @@
-"""Output that several commands share: JSON documents, baseline comparisons and HTML pages.
+"""Output that several commands share: JSON documents, baseline comparisons, HTML pages, and GitHub Actions.
 
 `--json` prints one object per line, as specified in docs/commands.schema.json. The report of a run has its own schema,
 docs/report.schema.json.
@@ -18,6 +18,9 @@ from chaosctl.support.errors import ExitCode
 
 if TYPE_CHECKING:
     from chaosctl.analysis.history.files.findings import BaselineComparison
+
+import os
+from collections.abc import Iterable
 
 MIN_COLUMNS = 60
 
@@ -61,3 +64,28 @@ def write_page(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     write_text(path, text)
     sys.stderr.write(f"{path}\n")
+
+
+# Output for GitHub Actions: annotations and the job summary.
+#
+# An annotation is a line of output such as `::error file=raft.toml,line=3::...`, which GitHub shows at that line of the
+# file. The job summary is Markdown that GitHub shows on the page of the workflow run.
+
+
+def in_github() -> bool:
+    """Return whether this is a step of a GitHub workflow."""
+    return os.environ.get("GITHUB_ACTIONS") == "true"
+
+
+def report_to_github(annotations: Iterable[str], summary: str) -> None:
+    """Write annotations to stderr, and append a Markdown summary to `$GITHUB_STEP_SUMMARY`."""
+    for line in annotations:
+        typer.echo(line, err=True)
+    if file := os.environ.get("GITHUB_STEP_SUMMARY"):
+        with Path(file).open("a", encoding="utf-8") as stream:
+            stream.write(summary + "\n")
+
+
+def file_for_github(experiment: Path) -> str:
+    """Return a path relative to the root of the repository, as annotations require."""
+    return os.path.relpath(experiment, os.environ.get("GITHUB_WORKSPACE", "."))

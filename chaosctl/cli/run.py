@@ -14,9 +14,15 @@ import typer
 from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.analysis.history.files.folder import BASELINE_FILE, write_json
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
-from chaosctl.cli.output import exit_code_of, print_comparison, stdout_symbols
+from chaosctl.cli.output import (
+    exit_code_of,
+    file_for_github,
+    in_github,
+    print_comparison,
+    report_to_github,
+    stdout_symbols,
+)
 from chaosctl.cli.progress import showing_progress
 from chaosctl.cli.report import print_run
 from chaosctl.cli.running import recorded_command, run_one

@@ -14,9 +14,18 @@ import typer
 from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.analysis.history.files.folder import safe_join, safe_name
 from chaosctl.cli.baselines import read_baselines
-from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, parse_seconds
-from chaosctl.cli.output import exit_code_of, print_comparison, print_json, stdout_symbols, terminal_width, write_page
+from chaosctl.cli.output import (
+    exit_code_of,
+    file_for_github,
+    in_github,
+    print_comparison,
+    print_json,
+    report_to_github,
+    stdout_symbols,
+    terminal_width,
+    write_page,
+)
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.model import Experiment

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from chaosctl.analysis.history.files.folder import create_run_folder, safe_name
 from chaosctl.analysis.history.files.measurements import MeasuredMetric
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
-from chaosctl.analysis.metrics.availability_windows import Window, availability_windows
+from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan

@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.analysis.history.files.search_documents import LabelPart, label_text
-from chaosctl.analysis.metrics.availability_windows import Window
+from chaosctl.analysis.metrics.clients import Window
 from chaosctl.cli.app import app
 from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE

@@ -89,7 +89,7 @@ def test_workers_are_preloaded():
     modules = [
         "chaosctl.runner.runtimes.simulation",
         "chaosctl.patterns.consensus.raft",
-        "chaosctl.analysis.checks.consensus.safety",
+        "chaosctl.analysis.checks.consensus.paxos",
     ]
     assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
 

@@ -24,11 +24,11 @@ CHECKS: dict[str, str] = {
     "quorum-backed": "chaosctl.analysis.checks.consensus.elections:QuorumBacked",
     "leader-completeness": "chaosctl.analysis.checks.consensus.logs:LeaderCompleteness",
     "one-effective-leader": "chaosctl.analysis.checks.consensus.old_leaders:OneEffectiveLeader",
-    "leader-in-the-end": "chaosctl.analysis.checks.consensus.leaders:LeaderInTheEnd",
-    "leader-agreed": "chaosctl.analysis.checks.consensus.leaders:LeaderAgreed",
+    "leader-in-the-end": "chaosctl.analysis.checks.consensus.elections:LeaderInTheEnd",
+    "leader-agreed": "chaosctl.analysis.checks.consensus.elections:LeaderAgreed",
     "minority-silent": "chaosctl.analysis.checks.consistency.minorities:MinoritySilent",
     # Consensus.
-    "agreement": "chaosctl.analysis.checks.consensus.safety:Agreement",
+    "agreement": "chaosctl.analysis.checks.consensus.paxos:Agreement",
     "promise-kept": "chaosctl.analysis.checks.consensus.paxos:PromiseKept",
     "one-value-a-ballot": "chaosctl.analysis.checks.consensus.paxos:OneValueABallot",
     "log-agreement": "chaosctl.analysis.checks.consensus.logs:LogAgreement",
@@ -40,7 +40,7 @@ CHECKS: dict[str, str] = {
     # Money and goods, and the messages that move them.
     "conservation": "chaosctl.analysis.checks.transactions.conservation:Conservation",
     "local-conservation": "chaosctl.analysis.checks.transactions.local_conservation:LocalConservation",
-    "no-overdraft": "chaosctl.analysis.checks.transactions.overdraft:NoOverdraft",
+    "no-overdraft": "chaosctl.analysis.checks.transactions.conservation:NoOverdraft",
     "ack-truth": "chaosctl.analysis.checks.transactions.ack_truth:AckTruth",
     "refusals-justified": "chaosctl.analysis.checks.transactions.refusals:RefusalsJustified",
     "eventual-atomicity": "chaosctl.analysis.checks.transactions.transfers:EventualAtomicity",
@@ -53,8 +53,8 @@ CHECKS: dict[str, str] = {
     "durable-answers": "chaosctl.analysis.checks.liveness.answers:DurableAnswers",
     "effects": "chaosctl.analysis.checks.transactions.effects:Effects",
     # Maelstrom's workloads, counters, caches and queues.
-    "echo": "chaosctl.analysis.checks.data_types.echo:Echo",
-    "unique-ids": "chaosctl.analysis.checks.data_types.unique_ids:UniqueIds",
+    "echo": "chaosctl.analysis.checks.data_types.stateless:Echo",
+    "unique-ids": "chaosctl.analysis.checks.data_types.stateless:UniqueIds",
     "set-full": "chaosctl.analysis.checks.data_types.sets:SetFull",
     "counter-sums": "chaosctl.analysis.checks.data_types.counters:CounterSums",
     "total-queue": "chaosctl.analysis.checks.data_types.queues:TotalQueue",
@@ -85,15 +85,15 @@ CHECKS: dict[str, str] = {
 
 CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
     "lease": {
-        "leases-disjoint": "chaosctl.analysis.checks.consensus.leases:LeasesDisjoint",
+        "leases-disjoint": "chaosctl.analysis.checks.consensus.old_leaders:LeasesDisjoint",
     },
     "failure-detector": {
         "strong-completeness": "chaosctl.analysis.checks.consensus.failure_detectors:StrongCompleteness",
         "eventual-accuracy": "chaosctl.analysis.checks.consensus.failure_detectors:EventualAccuracy",
     },
     "paxos": {
-        "validity": "chaosctl.analysis.checks.consensus.safety:Validity",
-        "learned-is-chosen": "chaosctl.analysis.checks.consensus.safety:LearnedIsChosen",
+        "validity": "chaosctl.analysis.checks.consensus.paxos:Validity",
+        "learned-is-chosen": "chaosctl.analysis.checks.consensus.paxos:LearnedIsChosen",
         "adoption": "chaosctl.analysis.checks.consensus.paxos:Adoption",
     },
     "raft": {
@@ -106,11 +106,11 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
         "nothing-reserved": "chaosctl.analysis.checks.transactions.atomic_commit:NothingReserved",
     },
     "outbox": {
-        "reconciles-exactly": "chaosctl.analysis.checks.transactions.reconciliation:ReconcilesExactly",
+        "reconciles-exactly": "chaosctl.analysis.checks.transactions.messaging:ReconcilesExactly",
     },
     "eventual": {
         "convergence": "chaosctl.analysis.checks.consistency.replicas:Convergence",
-        "hints-delivered": "chaosctl.analysis.checks.consistency.hints:HintsDelivered",
+        "hints-delivered": "chaosctl.analysis.checks.consistency.replicas:HintsDelivered",
     },
     "leader-workers": {
         "no-task-lost": "chaosctl.analysis.checks.consensus.tasks:NoTaskLost",
@@ -131,7 +131,7 @@ CHECKS_BY_PATTERN: dict[str, dict[str, str]] = {
         "orders-settled": "chaosctl.analysis.checks.transactions.shop:OrdersSettled",
         "sold-once": "chaosctl.analysis.checks.transactions.shop:SoldOnce",
         "never-oversold": "chaosctl.analysis.checks.transactions.shop:NeverOversold",
-        "soft-state-bounded": "chaosctl.analysis.checks.transactions.soft_state:SoftStateBounded",
+        "soft-state-bounded": "chaosctl.analysis.checks.transactions.shop:SoftStateBounded",
     },
 }
 """The checks that are written for one pattern. Only that pattern offers them, but any experiment may name them."""

@@ -17,7 +17,7 @@ import msgspec
 
 from chaosctl.analysis.history.event_index import EventName
 from chaosctl.analysis.history.event_types import RecordedEvent
-from chaosctl.analysis.history.event_types.elections import LeaderClaim, LeaderSeen
+from chaosctl.analysis.history.event_types.consensus import LeaderClaim, LeaderSeen
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.events import event_rows, node_events
 from chaosctl.analysis.history.phases import end_of_run_ns

@@ -1,4 +1,4 @@
-"""Leadership as the nodes reported it: elections, times with two leaders, and the return to one leader.
+"""Leadership as the nodes reported it: elections, times with two leaders, and what old leaders wrote.
 
 A *term* is the time in which one node considered itself the leader (`history/leadership.py`). Terms can overlap:
 a leader that is partitioned off does not learn at once that the others have elected a new one.
@@ -9,12 +9,14 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import ClassVar, NotRequired, TypedDict
 
+from chaosctl.analysis.history.event_types.consensus import WorkWritten
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, known_until_ns, leader_counts_between
 from chaosctl.analysis.history.phases import ALL, FaultPeriod
 from chaosctl.analysis.history.spans import Span, intersect_spans, total_length_ns
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
-from chaosctl.analysis.metrics.needs import LEADER, PARTITION
+from chaosctl.analysis.metrics.needs import LEADER, PARTITION, AnyOf
 from chaosctl.support.units import NS_PER_S
 
 
@@ -145,3 +147,47 @@ def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:
         if fault.row.cuts or leader_count == 1:
             return min(fault.start_ns, observed.phases.end_ns)
     return observed.phases.end_ns
+
+
+# What a shared resource did with the writes of old leaders: refused them by their fencing token, or accepted them.
+#
+# A *fencing token* is a number that grows with each new leader, and that the leader sends with every write. A resource
+# that remembers the highest token can refuse a leader that has been replaced and does not know it yet.
+#
+# M. Kleppmann, "How to do distributed locking" (2016).
+
+
+class FencedWrites:
+    """Writes of old leaders that the resource refused."""
+
+    unit: ClassVar[str] = "writes"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("fenced",)))
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a count per phase; nothing if no write reached the resource."""
+        times_ns = [event.time for event in observed.events("fenced")]
+        return counts_by_phase(observed, times_ns, samples=len(observed.events("written", "fenced")))
+
+
+class DamagingWrites:
+    """Writes of old leaders that the resource accepted."""
+
+    depends_on_time: ClassVar[bool] = False
+    unit: ClassVar[str] = "writes"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs = (AnyOf(workloads=("fenced-work",)), AnyOf(events=("written",)))
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return per phase how many writes followed one with a higher fencing token."""
+        # `position` is the order in which the resource itself applied the writes.
+        writes = sorted(events_of(observed.recording, WorkWritten), key=lambda event: event.position)
+        highest_token = 0
+        damaging_ns = []
+        for write in writes:
+            if write.token < highest_token:
+                damaging_ns.append(write.time)
+            highest_token = max(highest_token, write.token)
+        return counts_by_phase(observed, damaging_ns, samples=len(writes))

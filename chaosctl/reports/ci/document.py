@@ -16,7 +16,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.records import FaultRow
-from chaosctl.analysis.metrics.availability_windows import Window, availability_windows
+from chaosctl.analysis.metrics.clients import Window, availability_windows
 
 AVAILABILITY_WINDOWS = 100
 """The number of time windows in `Report.availability`."""

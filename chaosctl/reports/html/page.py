@@ -15,10 +15,10 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.analysis.history.files.exploration import ApplicationExploration, read_exploration
+from chaosctl.analysis.history.files.search_documents import ApplicationExploration, read_exploration
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.metrics.availability_windows import MIN_CHART_OPERATIONS
+from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of

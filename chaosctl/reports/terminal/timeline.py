@@ -21,7 +21,7 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.metrics.availability_windows import MIN_CHART_OPERATIONS, availability_windows
+from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
 from chaosctl.reports.formatting import format_number
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.text import printable

@@ -20,8 +20,8 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.effects import final_traces
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.exploration import Finding
 from chaosctl.analysis.history.files.folder import safe_join, safe_name, write_text
+from chaosctl.analysis.history.files.search_documents import Finding
 from chaosctl.analysis.history.trials import TrialEnded, symptom_of
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment

@@ -3,7 +3,7 @@
 `CHAOSCTL_FUZZ=20000 pytest tests/analysis/checks/test_fuzz.py` generates that many histories of every model.
 
 `small_histories.py` has the generators and the brute force. Registers have two shortcuts that avoid the search:
-zones and impossible reads, each explained in the module of that name. A mutant is a copy of a module in which
+zones and impossible reads, both in the module `shortcuts`. A mutant is a copy of a module in which
 one rule is broken by replacing a piece of its source.
 """
 
@@ -15,20 +15,19 @@ from types import ModuleType
 
 import pytest
 
-from chaosctl.analysis.checks.linearizability import impossible_reads, zones
 from chaosctl.analysis.checks.linearizability import plan as linearizable_plan
 from chaosctl.analysis.checks.linearizability import search as linearizable_search
-from chaosctl.analysis.checks.linearizability.impossible_reads import find_impossible_read
+from chaosctl.analysis.checks.linearizability import shortcuts
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import Step
 from chaosctl.analysis.checks.linearizability.search import decide_linearizability, search, search_plan
+from chaosctl.analysis.checks.linearizability.shortcuts import find_impossible_read, find_zone_conflict
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
     prefix_until,
     shortest_invalid_prefix,
     shrink,
 )
-from chaosctl.analysis.checks.linearizability.zones import find_zone_conflict
 from tests.analysis.checks.small_histories import GENERATORS, describe, is_linearizable, model_of, random_steps
 
 HISTORY_COUNT = int(os.environ.get("CHAOSCTL_FUZZ", "2000"))
@@ -130,8 +129,8 @@ VALUES = "values"
 MODULES = {
     PLAN: linearizable_plan,
     SEARCH: linearizable_search,
-    ZONES: zones,
-    VALUES: impossible_reads,
+    ZONES: shortcuts,
+    VALUES: shortcuts,
 }
 
 # Each row: the bug, the rules that it is in, a piece of their source, and its replacement.

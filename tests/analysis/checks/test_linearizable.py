@@ -17,10 +17,9 @@ from random import Random
 
 import pytest
 
-from chaosctl.analysis.checks.consistency.steps import steps_of
 from chaosctl.analysis.checks.linearizability import linearizable
 from chaosctl.analysis.checks.linearizability import search as linearizable_search
-from chaosctl.analysis.checks.linearizability.linearizable import judge_objects
+from chaosctl.analysis.checks.linearizability.linearizable import judge_objects, steps_of
 from chaosctl.analysis.checks.linearizability.models import Queue, Register
 from chaosctl.analysis.checks.linearizability.search import search
 from chaosctl.analysis.history.calls import calls_of

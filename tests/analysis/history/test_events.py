@@ -11,7 +11,7 @@ import pytest
 
 from chaosctl.analysis.history import event_types
 from chaosctl.analysis.history.event_types import MalformedEventError, RecordedEvent
-from chaosctl.analysis.history.event_types.elections import BecameLeader, LeaderClaim, LeaseRenewed, Voted
+from chaosctl.analysis.history.event_types.consensus import BecameLeader, LeaderClaim, LeaseRenewed, Voted
 from chaosctl.analysis.history.event_types.transactions import Committed
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.metrics import measure_all

@@ -7,7 +7,7 @@ last one has ended. Times are in ms.
 import pytest
 
 from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.analysis.metrics.availability_windows import availability_windows
+from chaosctl.analysis.metrics.clients import availability_windows
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 

@@ -15,13 +15,13 @@ from collections import Counter, defaultdict
 from chaosctl.analysis.checks.evidence import event_evidence, value_text
 from chaosctl.analysis.checks.needs import KnownQuorum, Reported
 from chaosctl.analysis.history.event_types.consensus import (
+    BecameLeader,
     CommandApplied,
     EntryAppended,
     EntryCommitted,
     LeadsWith,
     SnapshotInstalled,
 )
-from chaosctl.analysis.history.event_types.elections import BecameLeader
 from chaosctl.analysis.history.events import events_of, iter_events, json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, passed, violated

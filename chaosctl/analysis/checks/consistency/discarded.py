@@ -11,9 +11,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, read_summary, value_text
 from chaosctl.analysis.checks.needs import Sent
-from chaosctl.analysis.checks.sentences import read_summary
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.storage import Discarded, Stored
 from chaosctl.analysis.history.events import events_of, incarnation_of, json_key

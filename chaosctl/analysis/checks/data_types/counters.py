@@ -12,10 +12,10 @@ from bisect import bisect_right
 from itertools import accumulate
 from typing import ClassVar
 
-from chaosctl.analysis.checks.check import overdue_in_final_read
-from chaosctl.analysis.checks.data_types.final_reads import (
+from chaosctl.analysis.checks.check import (
     WHY_NO_FINAL_READ,
     final_reads_of,
+    overdue_in_final_read,
     responder_name,
     unread_nodes,
     why_unread,

@@ -22,10 +22,9 @@ from typing import Any, ClassVar, NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.consistency.objects import ObjectKey, has_keys, objects_of
-from chaosctl.analysis.checks.evidence import operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import caller_name, operation_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model, Queue
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
-from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording

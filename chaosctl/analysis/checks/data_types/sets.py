@@ -12,10 +12,10 @@ unknown elements. It also measures for how long reads were stale.
 from collections.abc import Hashable, Iterable
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.checks.check import overdue_in_final_read
-from chaosctl.analysis.checks.data_types.final_reads import (
+from chaosctl.analysis.checks.check import (
     WHY_NO_FINAL_READ,
     final_reads_of,
+    overdue_in_final_read,
     responder_name,
     unread_nodes,
     why_unread,

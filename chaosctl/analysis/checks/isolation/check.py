@@ -7,11 +7,11 @@ without anomalies passes only if its reads gave the check something to compare.
 
 from collections.abc import Callable
 
-from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.anomalies import Anomaly
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
 from chaosctl.analysis.checks.isolation.graph import IS_RW, Edge, EdgeKind
-from chaosctl.analysis.checks.isolation.inference import Inference, explain_edge
+from chaosctl.analysis.checks.isolation.inference import Inference, explain_edge, link_conflicts
 from chaosctl.analysis.checks.isolation.levels import LEVELS, Level
 from chaosctl.analysis.checks.isolation.list_append import ListAppend
 from chaosctl.analysis.checks.isolation.rw_register import RwRegister
@@ -25,9 +25,7 @@ from chaosctl.analysis.checks.isolation.txns import (
     micro_ops_text,
     txns_of,
 )
-from chaosctl.analysis.checks.isolation.write_conflicts import link_conflicts
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
-from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.history.files.findings import Cycle, CycleStep
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations

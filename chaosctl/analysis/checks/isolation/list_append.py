@@ -23,10 +23,9 @@ from typing import Any
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.anomalies import Anomaly
 from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph
-from chaosctl.analysis.checks.isolation.inference import escape_braces, quote
+from chaosctl.analysis.checks.isolation.inference import Updaters, escape_braces, lost_updates, quote
 from chaosctl.analysis.checks.isolation.levels import Level
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
-from chaosctl.analysis.checks.isolation.write_conflicts import Updaters, lost_updates
 from chaosctl.analysis.checks.values import SELF_HASHING_TYPES, hashable
 
 Element = Hashable

@@ -14,10 +14,9 @@ from collections.abc import Hashable
 from itertools import product
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, micro_ops_text, txns_of
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
-from chaosctl.analysis.checks.sentences import caller_name
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations

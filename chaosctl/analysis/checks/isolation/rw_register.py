@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.anomalies import Anomaly
 from chaosctl.analysis.checks.isolation.graph import MAX_EDGES_PER_KEY, Edge, EdgeKind, Graph
-from chaosctl.analysis.checks.isolation.inference import quote
+from chaosctl.analysis.checks.isolation.inference import Updaters, lost_updates, quote
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.saturation import (
     MAX_SATURATED_TXNS,
@@ -37,7 +37,6 @@ from chaosctl.analysis.checks.isolation.saturation import (
 )
 from chaosctl.analysis.checks.isolation.txns import InvalidHistory, Key, Txn, TxnNumber
 from chaosctl.analysis.checks.isolation.version_order import ABSENT, Access, Register, VersionSpan
-from chaosctl.analysis.checks.isolation.write_conflicts import Updaters, lost_updates
 from chaosctl.analysis.checks.values import StrictValue, hashable
 
 ORDER_CLAUSES = {

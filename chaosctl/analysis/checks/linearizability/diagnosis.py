@@ -23,10 +23,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.evidence import operation_evidence, timed_evidence, value_text
+from chaosctl.analysis.checks.evidence import call_text, operation_evidence, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import Step
 from chaosctl.analysis.checks.linearizability.search import SearchResult, search
+from chaosctl.analysis.checks.linearizability.shortcuts import INITIAL_WRITE_ROW
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
     prefix_until,
@@ -34,8 +35,6 @@ from chaosctl.analysis.checks.linearizability.shrink import (
     shrink,
     valid_answers,
 )
-from chaosctl.analysis.checks.linearizability.zones import INITIAL_WRITE_ROW
-from chaosctl.analysis.checks.sentences import call_text
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.findings import Counterexample, LinearizationStep
 from chaosctl.analysis.history.records import END_OF_TIME

@@ -9,17 +9,27 @@ The problem is NP-complete, so every search has a budget of *configurations*, th
 budget runs out and no other key has a violation, the result is unknown.
 """
 
-from chaosctl.analysis.checks.consistency.compared_answers import count_compared, why_nothing_compared
-from chaosctl.analysis.checks.consistency.model_choice import infer_model, initial_models
-from chaosctl.analysis.checks.consistency.objects import Objects, objects_of
-from chaosctl.analysis.checks.consistency.steps import steps_of
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from chaosctl.analysis.checks.consistency.objects import (
+    ObjectKey,
+    Objects,
+    has_keys,
+    infer_model,
+    initial_models,
+    objects_of,
+)
 from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
-from chaosctl.analysis.checks.linearizability.models import Model
+from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Observation
+from chaosctl.analysis.checks.linearizability.plan import Step
 from chaosctl.analysis.checks.linearizability.search import decide_linearizability
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.checks.values import hashable
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
 
@@ -93,3 +103,136 @@ def judge_objects(
         return too_few_operations(recording, why_nothing_compared(model), operations=operation_count)
     why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."
     return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))
+
+
+# Reduces the calls of one object to *steps*, the input of the search in `linearizable`.
+#
+# A search tries to put the operations on an object, such as a register, into an order that its model allows. For that
+# it needs only the name of each operation, one value, and the rows of the history at which the operation began and
+# ended:
+#
+#     call                  step
+#     write 5, ok           write 5, which took effect between its two rows
+#     read, ok with 5       read 5: the value of a read is its result
+#     write 6, timed out    write 6 without an end: it may take effect at any later time, or never
+#     write 7, failed       none: it had no effect
+#     read, timed out       none: it changed nothing and showed nothing
+
+
+def steps_of(calls: list[Call], model: Model) -> list[Step]:
+    """Convert the calls of one object to steps. The number of a step is the position of its call in `calls`."""
+    keyed = has_keys(calls, model)
+    steps = []
+    for number, call in enumerate(calls):
+        outcome = call.outcome
+        if outcome == "ok":
+            steps.append(_successful_step(number, call, model, keyed=keyed))
+        elif outcome == "info" and call.invoked.f not in model.reads:
+            steps.append(_indeterminate_step(number, call, model, keyed=keyed))
+    return steps
+
+
+def _successful_step(number: int, call: Call, model: Model, *, keyed: bool) -> Step:
+    """Return the step of a call that succeeded. Its value is the result of a read, and the argument of a write."""
+    request = call.invoked
+    answer = call.last
+    value = answer.value if request.f in model.result_operations else request.value
+    return Step(number, request.f, _bare_value(value, keyed=keyed), request.index, answer.index)
+
+
+def _indeterminate_step(number: int, call: Call, model: Model, *, keyed: bool) -> Step:
+    """Return the step of an update that may or may not have taken effect. Such a step has no end."""
+    request = call.invoked
+    value = _bare_value(request.value, keyed=keyed)
+    if request.f in model.result_operations:
+        # A dequeue, for example, may have removed a message, but the client never learned which one.
+        # The model supplies a placeholder that matches every result.
+        value = model.without_answer(value)
+    return Step(number, request.f, value, request.index, None)
+
+
+def _bare_value(value: Any, *, keyed: bool) -> Any:
+    """Return a value without the key of its object, and in the hashable form that models need."""
+    return hashable(value[1] if keyed else value)
+
+
+# Counts the answers that put a consistency check to the test, so that a history without any does not pass.
+#
+# A history of writes alone always has a valid order, and proves nothing. `linearizable` is unknown if this count is
+# zero.
+#
+#     read null, write 5        0 compared: a system that stores nothing gives the same answers
+#     write 5, read 5           1 compared
+#     write 5, read null        1 compared: the read could have shown the write
+#
+# The count adds up over all objects of a history.
+
+
+def count_compared(
+    objects: Objects, steps: Mapping[ObjectKey, Sequence[Step]], models: Mapping[ObjectKey, Model]
+) -> int:
+    """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
+
+    A lock returns no values, so it is put to the test only when a process requests it while another one holds it.
+    """
+    if any(isinstance(model, Mutex) for model in models.values()):
+        return sum(_count_contended_acquires(calls) for calls in objects.values())
+    return sum(_count_compared_in_object(objects[key], steps[key], models[key]) for key in steps)
+
+
+def why_nothing_compared(model: Model) -> str:
+    """Return the reason for the user when `count_compared` is zero."""
+    if isinstance(model, Mutex):
+        return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
+    # A compare-and-set has no result, but its success shows which value it found.
+    observers = model.result_operations | ({"cas"} & model.operations)
+    names = " or ".join(sorted(observers))
+    return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
+
+
+def _count_compared_in_object(calls: list[Call], steps: Sequence[Step], model: Model) -> int:
+    """Count the answers of one object that could have been wrong.
+
+    An answer that shows an update always counts. One that shows none, such as a read of null, counts in two cases:
+
+    - An update was acknowledged before the call began, so the answer could have missed it.
+    - A write was refused before the call began, so the answer could have shown a write that must not take effect.
+    """
+    refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind_updates)
+    first_refusal_row = min((call.last.index for call in refused), default=END_OF_TIME)
+    first_update_row = END_OF_TIME
+
+    count = 0
+    for _, f, value, invoked_row, answer_row in steps:  # A row is a position in the history.
+        if answer_row is None:
+            continue
+        observed = model.observation(f, value)
+        follows_update = min(first_update_row, first_refusal_row) < invoked_row
+        if observed is Observation.UPDATE or (observed is Observation.NO_UPDATE and follows_update):
+            count += 1
+        if model.is_update(f, value):
+            first_update_row = min(answer_row, first_update_row)
+    return count
+
+
+def _count_contended_acquires(calls: list[Call]) -> int:
+    """Return how many requests for a lock were under way while another process held it."""
+    rows = sorted((row for call in calls for row in call.rows), key=lambda row: row.index)
+    holders: set[int] = set()
+    uncounted_requesters: set[int] = set()  # They requested a free lock, and have no answer yet.
+    count = 0
+    for row in rows:
+        match row.f, row.type:
+            case "acquire", "invoke" if holders - {row.process}:
+                count += 1
+            case "acquire", "invoke":
+                uncounted_requesters.add(row.process)
+            case "acquire", "ok":  # Now the lock is held, so the other waiting requests count too.
+                holders.add(row.process)
+                count += len(uncounted_requesters - {row.process})
+                uncounted_requesters.clear()
+            case "acquire", _:  # It was refused or timed out.
+                uncounted_requesters.discard(row.process)
+            case _, "invoke":  # A release may take effect as soon as it is sent.
+                holders.discard(row.process)
+    return count

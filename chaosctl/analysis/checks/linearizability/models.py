@@ -418,7 +418,7 @@ MODELS: dict[str, type[Model]] = {
     "counter": Counter,
     "log": Log,
 }
-"""Models by name, in the order in which `model_choice.infer_model` tries them."""
+"""Models by name, in the order in which `objects.infer_model` tries them."""
 
 
 def _as_text(value: object) -> str:

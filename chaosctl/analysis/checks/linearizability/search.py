@@ -34,10 +34,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.linearizability.impossible_reads import find_impossible_read
 from chaosctl.analysis.checks.linearizability.models import Model, Register
 from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, ReturnPoint, SearchPlan, Step, Transitions
-from chaosctl.analysis.checks.linearizability.zones import find_zone_conflict
+from chaosctl.analysis.checks.linearizability.shortcuts import find_impossible_read, find_zone_conflict
 from chaosctl.analysis.history.records import END_OF_TIME
 
 MAX_MEMORY_BYTES = 350_000_000
@@ -65,7 +64,7 @@ class SearchResult(NamedTuple):
     """None if the budget or the memory ran out."""
     configurations: int
     trail: Trail = None
-    """For a valid history, the input of `replay.order_of`."""
+    """For a valid history, the input of `shrink.order_of`."""
     valid_returns: int = 0
     """If the search found no order, how far it got: the history has a valid order up to this many returns."""
     conflict: tuple[Step, ...] = ()
@@ -93,7 +92,7 @@ def search(steps: Sequence[Step], model: Model, budget: int) -> SearchResult:
 
 
 def search_plan(plan: SearchPlan, budget: int) -> SearchResult:
-    """Search depth first. The caller keeps the plan in order to pass it to `replay.order_of`."""
+    """Search depth first. The caller keeps the plan in order to pass it to `shrink.order_of`."""
     if not plan.points:
         plan.grow()
     if not plan.points:  # No operation returned, so there is no answer to explain.

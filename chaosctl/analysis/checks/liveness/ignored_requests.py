@@ -171,7 +171,7 @@ def _unrecovered_spans(recording: Recording, requests: list[Request]) -> list[Sp
 def _recovered_ns(fault_end_ns: int, served_groups: Iterable[list[Request]]) -> int:
     """Return when every node again served each type of request that it serves at all, at least RECOVERY_NS later.
 
-    If one never does, return END_OF_TIME, which excuses all later silence. `outages` reports such a system instead.
+    If one never does, return END_OF_TIME, which excuses all later silence. `progress` reports such a system instead.
     """
     recovered_ns = fault_end_ns + RECOVERY_NS
     for served in served_groups:

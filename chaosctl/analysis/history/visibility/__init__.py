@@ -11,8 +11,7 @@ from collections.abc import Callable
 
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.visibility import counters, queues, registers, sets
-from chaosctl.analysis.history.visibility.accesses import Visibility
-from chaosctl.analysis.history.visibility.losses import unread_nodes
+from chaosctl.analysis.history.visibility.accesses import Visibility, unread_nodes
 
 COMPARE_BY_WORKLOAD: dict[str, Callable[[Recording], Visibility]] = {
     "key-value": registers.compare_key_value,

@@ -24,8 +24,8 @@ from chaosctl.analysis.history.visibility.accesses import (
     hashable,
     hashable_set,
     keyed_writes,
+    missed_by_final_reads,
 )
-from chaosctl.analysis.history.visibility.losses import missed_by_final_reads
 
 
 def compare_queue(recording: Recording) -> Visibility:

@@ -36,9 +36,11 @@ from chaosctl.analysis.history.visibility.accesses import (
     count_acknowledged_before,
     hashable,
     hashable_set,
+    missed_by_final_reads,
+    rolled_back_writes,
     split_transactions,
+    vanished_writes,
 )
-from chaosctl.analysis.history.visibility.losses import missed_by_final_reads, rolled_back_writes, vanished_writes
 
 
 def compare_key_value(recording: Recording) -> Visibility:

@@ -29,11 +29,9 @@ from chaosctl.analysis.history.visibility.accesses import (
     hashable,
     hashable_set,
     keyed_writes,
-    split_transactions,
-)
-from chaosctl.analysis.history.visibility.losses import (
     missed_by_final_reads,
     rolled_back_writes,
+    split_transactions,
     unread_nodes,
     vanished_writes,
 )

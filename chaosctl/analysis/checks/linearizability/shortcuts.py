@@ -1,4 +1,4 @@
-"""Decides the history of a register without a search, in O(n log n), if no value is written twice.
+"""Two shortcuts around the search, for registers. Zones decide a history in O(n log n) if no value is written twice.
 
 P. Gibbons and E. Korach, "Testing Shared Memories" (1997). A write, its reads and the compare-and-sets (cas) that build
 on it form a *block*. No other operation can take effect within a block: another write would replace the value for good.
@@ -25,7 +25,7 @@ from itertools import pairwise
 
 import msgspec
 
-from chaosctl.analysis.checks.linearizability.plan import Step, observed_value, written_value
+from chaosctl.analysis.checks.linearizability.plan import Step, observed_value, timeline, written_value
 from chaosctl.analysis.history.records import END_OF_TIME
 
 INITIAL_WRITE_ROW = -1
@@ -213,3 +213,105 @@ def _zone_ends(*blocks: _Block) -> Conflict:
             if step is not None:
                 by_number[step.number] = step
     return tuple(by_number.values())
+
+
+# Finds most stale reads of a register in one pass over the history, without a search.
+#
+# The pass keeps a superset of the values that the register can hold. A read of any other value is impossible:
+#
+#     write 1  [--]                possible afterwards: 1
+#     write 2        [--]          possible afterwards: 2
+#     read 1               [--]    impossible
+#
+# Unlike the zones above, this second shortcut also works for a history in which the same value is
+# written more than once. But it can only find a violation: if it finds none, the search must still decide.
+#
+# An *update* is a write or a compare-and-set (cas). A cas also observes a value, as a read does.
+
+
+ValueBits = int
+"""A set of values. Each distinct value has one bit, so that unions and intersections are fast."""
+
+
+def find_impossible_read(steps: Sequence[Step], initial: Hashable) -> Step | None:
+    """Return the first read or cas that observed a value which the register cannot have held, or None."""
+    values = _PossibleValues(initial)
+    for index, is_return in timeline(steps):
+        if not is_return:
+            values.invoke(steps[index])
+        elif not values.complete(steps[index]):
+            return steps[index]
+    return None
+
+
+class _Invocation(msgspec.Struct, gc=False):
+    """What `_PossibleValues` knew when an operation was invoked."""
+
+    possible: ValueBits
+    """The values that the register could hold."""
+    concurrent: ValueBits
+    """The values of the updates that were pending."""
+    update_count: int
+    """How many updates had been invoked."""
+
+
+class _PossibleValues:
+    """A superset of the values that a register can hold, along the timeline.
+
+    An update adds its value when it begins, because it may take effect at once. An operation that returns has taken
+    effect, and the register then held the value that it wrote or read. Only a concurrent update can have changed that
+    since. So at a return we keep only the operation's own value and those of concurrent updates.
+    """
+
+    def __init__(self, initial: Hashable) -> None:
+        self._bits = {initial: 1}
+        """The bit of each value that the history has written so far, and of the initial value."""
+        self._possible = self._bits[initial]
+        self._indeterminate = 0
+        """The values of indeterminate updates. These got no answer, so they may take effect at any later time."""
+        self._updates: list[ValueBits] = []
+        """The value of every update so far, in order of invocation."""
+        self._pending_updates: dict[int, ValueBits] = {}
+        """The value of each pending update that will return, by `Step.number`."""
+        self._invocations: dict[int, _Invocation] = {}
+        """The operations that have yet to return, by `Step.number`."""
+
+    def invoke(self, step: Step) -> None:
+        """Add the value of an update, and remember what the operation may observe so far."""
+        concurrent = self._indeterminate
+        for bit in self._pending_updates.values():
+            concurrent |= bit
+
+        if step.f != "read":
+            bit = self._assign_bit(written_value(step))
+            self._updates.append(bit)
+            self._possible |= bit
+            if step.return_row is None:
+                self._indeterminate |= bit
+            else:
+                self._pending_updates[step.number] = bit
+
+        if step.return_row is not None:
+            self._invocations[step.number] = _Invocation(self._possible, concurrent, len(self._updates))
+
+    def complete(self, step: Step) -> bool:
+        """Narrow the values at the return of `step`. Return False if it observed an impossible one."""
+        invocation = self._invocations.pop(step.number)
+        # The concurrent updates are those that were pending at the invocation, and those that began since.
+        concurrent = invocation.concurrent
+        for bit in self._updates[invocation.update_count :]:
+            concurrent |= bit
+
+        observable = invocation.possible | concurrent
+        if step.f != "write" and not observable & self._bits.get(observed_value(step), 0):
+            return False
+
+        own = self._bits[step.value] if step.f == "read" else self._pending_updates.pop(step.number)
+        self._possible &= concurrent | own
+        return True
+
+    def _assign_bit(self, value: Hashable) -> ValueBits:
+        """Return the bit of a value. A new value gets the lowest unused bit."""
+        if value not in self._bits:
+            self._bits[value] = 1 << len(self._bits)
+        return self._bits[value]

@@ -1,0 +1,89 @@
+"""The checks `echo` and `unique-ids`, for Maelstrom's workloads in which clients store nothing.
+
+`echo` is the first check that a new node program meets, and shows that the program reads requests and answers them.
+"""
+
+from collections import defaultdict
+from typing import ClassVar
+
+from chaosctl.analysis.checks.evidence import caller_name, count_text, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import Succeeded
+from chaosctl.analysis.history.calls import Call, successful_calls
+from chaosctl.analysis.history.events import json_key
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import too_few_operations
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+
+MAX_SHOWN_ANSWERS = 5
+
+
+class Echo:
+    """Each `echo` returns its own text."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs = (Succeeded("echo"),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        calls = successful_calls(recording, "echo")
+        wrong_calls = [call for call in calls if not _is_echoed(call)]
+        if wrong_calls:
+            why = f"{len(wrong_calls)} of {len(calls)} answers differ from the request."
+            return violated(why, *map(_echo_evidence, wrong_calls[:MAX_SHOWN_ANSWERS]), echoes=len(calls))
+        why = f"{count_text(len(calls), 'answer')} compared: each returned what was sent."
+        return passed(why, echoes=len(calls))
+
+
+def _is_echoed(call: Call) -> bool:
+    """Return whether the answer has the request's text.
+
+    A history from Maelstrom records the whole reply, {"echo": "hello"}, and one from chaosctl only "hello". The values
+    are compared as JSON, because Python would treat `true` and 1 as equal.
+    """
+    sent = json_key(call.invoked.value)
+    match call.result:
+        case {"echo": text} if json_key(text) == sent:
+            return True
+        case answer:
+            return json_key(answer) == sent
+
+
+def _echo_evidence(call: Call) -> Evidence:
+    request = value_text(call.invoked.value)
+    answer = value_text(call.result)
+    return operation_evidence(call.last, f"{call.last.node or 'a node'} received {request} and answered {answer},")
+
+
+# The check `unique-ids`, for Maelstrom's workload of that name: each `generate` returns an ID that no other one did.
+#
+# An ID may be any JSON value. IDs are compared as JSON, because Python would take `1`, `1.0` and `true` for the same.
+
+
+class UniqueIds:
+    """No two requests return the same ID. `1` and `"1"` are different."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs = (Succeeded("generate"),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        by_id: dict[bytes, list[Call]] = defaultdict(list)
+        for call in successful_calls(recording, "generate"):
+            by_id[json_key(call.result)].append(call)
+        duplicates = [calls for calls in by_id.values() if len(calls) > 1]
+        counts = {"ids": len(by_id), "given_twice": len(duplicates)}
+
+        if not duplicates and len(by_id) == 1:
+            return too_few_operations(recording, "Nothing was compared: only one ID was generated.", **counts)
+        if not duplicates:
+            return passed(f"All {len(by_id)} IDs are different.", **counts)
+
+        example, *others = duplicates
+        times = "twice" if len(example) == 2 else f"{len(example)} times"
+        why = f"Clients received the ID {value_text(example[0].result)} {times}."
+        if others:
+            why += f" {count_text(len(others), 'other ID')} came more than once."
+        return violated(why, *map(_id_evidence, example[:2]), **counts)
+
+
+def _id_evidence(call: Call) -> Evidence:
+    text = f"{caller_name(call)} received {value_text(call.result)} from {call.last.node or 'a node'}"
+    return operation_evidence(call.last, text)
