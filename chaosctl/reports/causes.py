@@ -56,7 +56,7 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
         return
 
     failed_checks = {name for name, check in verdict.checks.items() if check.result == "fail"}
-    if run.recording.info.is_service and not is_application and not verdict.as_expected:
+    if not run.recording.info.sees_messages and not is_application and not verdict.as_expected:
         yield from _weaker_promises(run, verdict, failed_checks)
         yield from _undeclared_lease(run, failed_checks)
     yield from _broadcast_storm_hint(run)

@@ -89,8 +89,14 @@ class RunInfo(msgspec.Struct, frozen=True):
     """A sentence for the user with better values for `short_timeouts`."""
     is_lossy: bool = False
     """Whether the network loses messages even when no fault is active."""
-    is_service: bool = False
-    """Whether the nodes are servers, whose messages to each other are not in the log."""
+    repairs_loss: bool = False
+    """Whether the transport sends a lost packet again, as TCP does, so that the loss does not cost a request."""
+    sees_messages: bool = True
+    """Whether the nodes' messages pass through chaosctl. Otherwise it sees only their connections."""
+    sees_disks: bool = False
+    """Whether chaosctl sees every sync of the nodes' data."""
+    knows_timeouts: bool = False
+    """Whether chaosctl knows the timeouts of the nodes, so that `recovery` is a tight bound."""
     is_stepwise: bool = False
     """Whether the faults ran one at a time, each followed by a wait for recovery."""
     promises: tuple[str, ...] = ()

@@ -7,7 +7,6 @@ counts are exact, so they make stable thresholds. A message from a node to itsel
 from collections import Counter
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.balances import uses_database_server
 from chaosctl.analysis.history.event_types.runner import Synced
 from chaosctl.analysis.history.events import iter_events
 from chaosctl.analysis.history.files.measurements import MeasuredValue
@@ -42,11 +41,7 @@ class SyncsPerOperation:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
         syncs_ns = [sync.time for sync in iter_events(observed.recording, Synced)]
-        info = observed.recording.info
-        # A run without syncs costs 0 only if chaosctl would have seen them. It sees those of its built-in patterns,
-        # unless they keep their data in a database server.
-        sees_disks = bool(info.pattern) and not uses_database_server(observed.recording)
-        if not syncs_ns and not sees_disks:
+        if not syncs_ns and not observed.recording.info.sees_disks:  # Then a cost of 0 would be a guess.
             return []
         return _cost_per_operation(observed, _count_by_phase(observed, syncs_ns))
 
@@ -99,8 +94,7 @@ def _count_traffic(recording: Recording) -> _Traffic | None:
             for phase in observed.phases_at(row.time):
                 traffic.by_phase[phase] += 1
 
-    # The nodes of a service are servers that connect to each other directly, so the log lacks their messages.
-    if not has_log or recording.info.is_service:
+    if not has_log or not recording.info.sees_messages:
         return None
     return traffic
 

@@ -148,7 +148,7 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
-    if recording.info.is_service and any_applied and not any_effect:
+    if not recording.info.sees_messages and any_applied and not any_effect:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)

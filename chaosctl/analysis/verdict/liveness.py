@@ -150,13 +150,11 @@ def _servers_down(recording: Recording) -> set[str]:
 def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: int) -> int:
     """Return how much of the time since the start of a limit the system lost because the machine was busy.
 
-    chaosctl knows the timeouts of a built-in pattern, so every delay that it recorded matters. It does not know those
-    of a user's system, and ignores short delays there. But if chaosctl itself fell behind, short delays add up, because
-    each request passes through chaosctl several times.
+    If chaosctl knows the timeouts of the system, every delay that it recorded matters. Otherwise it ignores short ones.
+    But if chaosctl itself fell behind, short delays add up, because each request passes through chaosctl several times.
     """
-    is_builtin = bool(recording.info.pattern)
     fell_behind = bool(events_of(recording, RateNotKept))
-    min_delay_ns = 0 if is_builtin or fell_behind else MIN_DELAY_SHARE * limit.allowed_ns
+    min_delay_ns = 0 if recording.info.knows_timeouts or fell_behind else MIN_DELAY_SHARE * limit.allowed_ns
     return time_lost_ns(recording, limit.start_ns, checked_at_ns, min_delay_ns)
 
 

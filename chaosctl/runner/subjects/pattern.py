@@ -132,4 +132,6 @@ class PatternSubject(Subject):
             lingers=options.minority_serving_s(),
             settle_needed_ns=to_ns(self.default_settle_s(workload)),
             recovery=self._recovery_s,
+            knows_timeouts=True,
+            sees_disks=not self.databases,
         )

@@ -56,7 +56,9 @@ class ServicesSubject(Subject):
     # What it tells the recording.
 
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
-        return replace(info, is_service=True, server_nodes=tuple(self.experiment.system.servers()))
+        return replace(
+            info, sees_messages=False, repairs_loss=True, server_nodes=tuple(self.experiment.system.servers())
+        )
 
     def versions(self) -> dict[str, str]:
         return {"system": self.system_class.version()} if self.system_class else {}

@@ -217,7 +217,7 @@ WHY_BUSY = (
     ],
 )
 def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdict):
-    run = _served_run(events, leader_event="became_leader", pattern="raft")
+    run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True)
     expect = ExpectTable(verdict="fail" if violates else "pass", violates=violates)
     result = _judge(run.events(BUSY), expect, checks=[check])
     assert result.verdict == verdict
@@ -236,7 +236,7 @@ def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdi
     ],
 )
 def test_script_delays_explain_only_a_missing_failure(events, violates, verdict, exit_code):
-    run = _served_run(events, leader_event="became_leader", pattern="raft").events(
+    run = _served_run(events, leader_event="became_leader", pattern="raft", knows_timeouts=True).events(
         "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
         " slowdown_needed=3"
     )

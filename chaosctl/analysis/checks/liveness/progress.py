@@ -172,7 +172,10 @@ def find_outage(recording: Recording) -> CheckResult | None:
         return None
     outage = _Outage.from_event(events[0])
     symptom = _outage_text(recording, outage)
-    evidence = [_unserved_evidence(operation) for operation in outage.unserved[:MAX_SHOWN_OPERATIONS]]
+    evidence = [
+        Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
+        for operation in outage.unserved[:MAX_SHOWN_OPERATIONS]
+    ]
 
     if advice := _tight_timeout_advice(recording) or _overload_advice(recording):
         return untested(f"{symptom} {advice}", *evidence)
@@ -181,8 +184,8 @@ def find_outage(recording: Recording) -> CheckResult | None:
     if outage.worst.error == "net-timeout" and _was_never_answered(recording, outage.worst):
         # The clients' timeout may be too short even for a healthy system.
         return as_suspected(untested(symptom, *evidence), recording.info.timeout_advice or timeout_advice(recording))
-    if outage.worst.error == "net-timeout" and recording.info.is_lossy and not recording.info.is_service:
-        # Each lost attempt costs a whole timeout, so a few unlucky ones fill the wait. For a service, TCP repairs loss.
+    if outage.worst.error == "net-timeout" and recording.info.is_lossy and not recording.info.repairs_loss:
+        # Each lost attempt costs a whole timeout, so a few unlucky ones fill the wait.
         advice = f"The network may have lost each attempt. {_longer_wait_advice(outage)}"
         if outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * recording.info.timeout * NS_PER_S:
             return as_suspected(untested(symptom, *evidence), advice)
@@ -246,8 +249,11 @@ def _tight_timeout_advice(recording: Recording) -> str | None:
 
 
 def _overload_advice(recording: Recording) -> str | None:
-    """Return advice if a service could not keep up with its clients even before the first fault."""
-    if not (recording.info.is_service and recording.faults):
+    """Return advice if the system could not keep up with its clients even before the first fault.
+
+    This is only for a system whose messages chaosctl does not see. There, a queued request looks like an ignored one.
+    """
+    if recording.info.sees_messages or not recording.faults:
         return None
     # Before time 0 the nodes are still starting, so those calls do not count.
     calls = [call for call in calls_of(recording) if 0 < call.ended_ns < recording.faults[0].time]
@@ -286,7 +292,3 @@ def _outage_text(recording: Recording, outage: _Outage) -> str:
 def _longer_wait_advice(outage: _Outage) -> str:
     suggested_s = max(1, round(EXTENSION_FACTOR * outage.recovery_timeout_ns / NS_PER_S))
     return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'
-
-
-def _unserved_evidence(operation: UnservedOperation) -> Evidence:
-    return Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
