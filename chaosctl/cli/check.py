@@ -84,8 +84,9 @@ def check(
         keyed=keyed,
         null_is_unknown=null_is_unknown,
     )
-    if run_names:
-        _reject_history_options(options)
+    if run_names and options != HistoryOptions():
+        flags = "--model, --check, --initial, --keyed and --null-is-unknown"
+        raise BadInput(f"{flags} only apply to files with a history. For a run, the experiment defines this.")
 
     output = _CheckOutput(as_json=as_json, svg_file=svg)
     for name in history_files:  # One at a time: many large ones do not fit into memory together.
@@ -145,13 +146,6 @@ class _CheckOutput:
                 self._drawing = drawing_of(recording, result)
 
 
-def _reject_history_options(options: HistoryOptions) -> None:
-    """Raise BadInput if one of the options is set."""
-    if options != HistoryOptions():
-        names = "--model, --check, --initial, --keyed and --null-is-unknown"
-        raise BadInput(f"{names} only apply to files with a history. For a run, the experiment defines this.")
-
-
 def _is_history(path: Path) -> bool:
     """Return whether a name means a file with a history, which may be missing, and not a run."""
     if path.exists():
@@ -164,7 +158,9 @@ def _check_run(name: str, results: Path, *, write: bool) -> StoredRun:
     names = [] if name == NEWEST_RUN else [name]
     run = _reevaluate(find_runs(names, results)[0])
     if write:
-        _save_verdict_and_metrics(run)
+        assert run.metrics is not None, "the run was just measured"
+        write_json(run.folder / METRICS_FILE, run.metrics.as_json())
+        write_json(run.folder / VERDICT_FILE, run.verdict)
     return run
 
 
@@ -181,12 +177,6 @@ def _reevaluate(folder: Path) -> StoredRun:
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
     return replace(run, verdict=verdict, metrics=metrics)
-
-
-def _save_verdict_and_metrics(run: StoredRun) -> None:
-    assert run.metrics is not None, "the run was just measured"
-    write_json(run.folder / METRICS_FILE, run.metrics.as_json())
-    write_json(run.folder / VERDICT_FILE, run.verdict)
 
 
 def _print_run(run: StoredRun, *, as_json: bool) -> None:

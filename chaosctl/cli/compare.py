@@ -119,7 +119,8 @@ def compare(
     elif as_markdown:
         typer.echo(compare_text.render_markdown(document, metrics, details=details))
     else:
-        _print_table(document, metrics, details=details)
+        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
+        typer.echo(compare_text.render(document, stdout_symbols(), width, metrics, details=details))
         typer.echo(str(folder))
     if as_html:
         _write_html(comparison, document, folder, metrics)
@@ -194,11 +195,6 @@ def _save_results(document: CompareDocument, folder: Path, metrics: Sequence[str
     write_json(folder / "compare.json", document)
     table = compare_text.render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
-
-
-def _print_table(document: CompareDocument, metrics: Sequence[str], *, details: bool) -> None:
-    width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-    typer.echo(compare_text.render(document, stdout_symbols(), width, metrics, details=details))
 
 
 def _write_html(comparison: Comparison, document: CompareDocument, folder: Path, metrics: list[str]) -> None:

@@ -163,13 +163,8 @@ def _pattern_entry(name: str) -> PatternEntry:
         checks=list(pattern.checks),
         own_checks={check: describe_check(check).partition("\n")[0] for check in CHECKS_BY_PATTERN.get(name, ())},
         options=_options_of(pattern.options),
-        broken={name: _first_docstring_line(variant) for name, variant in pattern.broken.items()},
+        broken={name: (inspect.getdoc(variant) or "").partition("\n")[0] for name, variant in pattern.broken.items()},
     )
-
-
-def _first_docstring_line(documented: object) -> str:
-    docstring = inspect.getdoc(documented) or ""
-    return docstring.partition("\n")[0]
 
 
 def _triggers_of(pattern: Pattern) -> Triggers:

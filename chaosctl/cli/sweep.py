@@ -92,7 +92,9 @@ def sweep(
 
     for plan in plans:
         is_external = plan.experiment.system.is_external
-        seed_count = _seed_count(seeds, limit_s, is_external=is_external)
+        seed_count = seeds  # With only a time limit, this stays None: as many seeds as fit.
+        if seeds is None and limit_s is None:
+            seed_count = DEFAULT_REAL_SEEDS if is_external else DEFAULT_SIMULATED_SEEDS
         options = SweepOptions(
             first_seed=first_seed, count=seed_count, seconds=limit_s, until_fail=until_fail, swarm=swarm
         )
@@ -110,13 +112,6 @@ def sweep(
         if as_json or not comparison.worse:
             print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
-
-
-def _seed_count(requested: int | None, limit_s: float | None, *, is_external: bool) -> int | None:
-    """Return how many seeds to run, or None for as many as fit into the time limit."""
-    if requested is not None or limit_s is not None:
-        return requested
-    return DEFAULT_REAL_SEEDS if is_external else DEFAULT_SIMULATED_SEEDS
 
 
 def _report_regressions(comparisons: list[BaselineComparison], *, as_json: bool) -> None:

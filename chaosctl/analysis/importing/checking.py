@@ -84,17 +84,14 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
 
     A set that is not linearizable, for example, may still keep every element, and its authors may promise no more.
     """
-    results = {name: _run_check(name, history) for name in _default_checks(history)}
+    names = DATA_TYPES[history.data_type].default_checks
+    if history.data_type == "bank" and _can_check_transfers(history.recording):
+        names = BANK_CHECKS
+    results = {name: _run_check(name, history) for name in names}
     fallback = FALLBACK_CHECKS.get(history.data_type)
     if fallback and not any(check.result == Verdict.PASS for check in results.values()):
         results[fallback] = _run_check(fallback, history)
     return results
-
-
-def _default_checks(history: PreparedHistory) -> tuple[str, ...]:
-    if history.data_type == "bank" and _can_check_transfers(history.recording):
-        return BANK_CHECKS
-    return DATA_TYPES[history.data_type].default_checks
 
 
 def _can_check_transfers(recording: Recording) -> bool:

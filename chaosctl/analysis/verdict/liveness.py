@@ -86,13 +86,17 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
         # Once the nodes are back, the system must recover and do what is overdue. These two times run in parallel.
         allowed_ns = max(_allowed_for_finding_ns(recording, finding), _allowed_for_recovery_ns(recording))
         more_time_s = _longer_period(recording, checked_at_ns, shortfall_ns=RESTART_NS + allowed_ns)
-        return _suspected_for_down_nodes(result, down_nodes, more_time_s)
+        verb = "was" if len(down_nodes) == 1 else "were"
+        reason = f"{', '.join(sorted(down_nodes))} {verb} down at the end."
+        return replace(as_suspected(result, reason), more_time_s=more_time_s)
 
     for limit in _time_limits(recording, finding, checked_at_ns):
         elapsed_ns = checked_at_ns - limit.start_ns
         if not limit.is_used_up_by(elapsed_ns):
             more_time_s = _longer_period(recording, checked_at_ns, shortfall_ns=limit.deadline_ns - checked_at_ns)
-            return _suspected_for_short_run(result, limit, elapsed_ns, more_time_s)
+            elapsed_s = max(0, elapsed_ns) / NS_PER_S
+            reason = f"The system may need {limit.allowed_ns / NS_PER_S:.3g} s, but it had only {elapsed_s:.3g} s."
+            return replace(as_suspected(result, reason), more_time_s=more_time_s)
 
         undisturbed_ns = elapsed_ns - _lost_to_machine_ns(recording, limit, checked_at_ns)
         if not limit.is_used_up_by(undisturbed_ns):
@@ -170,20 +174,6 @@ def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> Chec
     """Return a finding as suspected, because the delays of the machine can explain it."""
     busy = describe_busy_machine(recording) or ""
     return replace(as_suspected(result, busy), disturbance=busy)
-
-
-def _suspected_for_down_nodes(result: CheckResult, nodes: set[str], more_time_s: MoreTime) -> CheckResult:
-    verb = "was" if len(nodes) == 1 else "were"
-    reason = f"{', '.join(sorted(nodes))} {verb} down at the end."
-    return replace(as_suspected(result, reason), more_time_s=more_time_s)
-
-
-def _suspected_for_short_run(
-    result: CheckResult, limit: _TimeLimit, elapsed_ns: int, more_time_s: MoreTime
-) -> CheckResult:
-    elapsed_s = max(0, elapsed_ns) / NS_PER_S
-    reason = f"The system may need {limit.allowed_ns / NS_PER_S:.3g} s, but it had only {elapsed_s:.3g} s."
-    return replace(as_suspected(result, reason), more_time_s=more_time_s)
 
 
 # Advice to run longer. A result carries it as numbers (`more_time_s`), so that several checks can agree on one value.

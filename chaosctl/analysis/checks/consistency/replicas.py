@@ -60,7 +60,7 @@ class Convergence:
         if longest_overdue := most_severe(_find_diverged_keys(recording, reads_by_key)):
             return longest_overdue
 
-        compared_keys = sum(_count_nodes(reads) > 1 for reads in reads_by_key.values())
+        compared_keys = sum(len({read.invoked.node for read in reads}) > 1 for reads in reads_by_key.values())
         if not compared_keys:
             return too_few_final_reads(recording, "No key has final reads from two nodes.")
         return passed("At the end, all replicas were equal.", keys=compared_keys)
@@ -163,10 +163,6 @@ def _first_dissenting_read(reads: list[Call]) -> Call | None:
     """Return the first read of a key with another value than `reads[0]`, if there is one."""
     first, *others = reads
     return next((read for read in others if read.result[1] != first.result[1]), None)
-
-
-def _count_nodes(reads: list[Call]) -> int:
-    return len({read.invoked.node for read in reads})
 
 
 def _report_divergence(*reads: Call) -> CheckResult:

@@ -5,21 +5,17 @@ that the level forbids, most of which are cycles in this graph, and reports the 
 without anomalies passes only if its reads gave the check something to compare.
 """
 
-from collections.abc import Callable
-
 from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.anomalies import Anomaly
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
 from chaosctl.analysis.checks.isolation.graph import IS_RW, Edge, EdgeKind
 from chaosctl.analysis.checks.isolation.inference import Inference, explain_edge, link_conflicts
-from chaosctl.analysis.checks.isolation.levels import LEVELS, Level
+from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.checks.isolation.list_append import ListAppend
 from chaosctl.analysis.checks.isolation.rw_register import RwRegister
 from chaosctl.analysis.checks.isolation.saturation import MAX_SATURATED_TXNS
 from chaosctl.analysis.checks.isolation.txns import (
     InvalidHistory,
-    Key,
-    Txn,
     TxnNumber,
     data_type_of,
     micro_ops_text,
@@ -72,7 +68,8 @@ class Isolation:
     def _judge(self, recording: Recording) -> CheckResult:
         level = LEVELS[self.level_name]
         txns = txns_of(recording)
-        inference = _infer(txns, level, recording.info.initial_value)
+        infer = ListAppend if data_type_of(txns) == "list-append" else RwRegister
+        inference: Inference = infer(txns, recording.info.initial_value, level)
         if "G-SI" in level.forbids:  # Snapshot isolation: two writers of one key must not overlap.
             link_conflicts(inference.graph)
         anomalies = [anomaly for anomaly in inference.anomalies if anomaly.name in level.forbids]
@@ -98,13 +95,6 @@ class Isolation:
         if inference.is_too_large_to_saturate:
             why += f" Anomalies that follow from several reads are sought in {MAX_SATURATED_TXNS} transactions at most."
         return passed(why, transactions=committed, dependencies=edge_count)
-
-
-def _infer(txns: list[Txn], level: Level, initial_value_of: Callable[[Key], object]) -> Inference:
-    """Infer dependencies. Raises InvalidHistory."""
-    if data_type_of(txns) == "list-append":
-        return ListAppend(txns, initial_value_of, level)
-    return RwRegister(txns, initial_value_of, level)
 
 
 # The report of a violation.
