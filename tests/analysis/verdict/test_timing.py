@@ -132,7 +132,7 @@ def test_a_correct_pattern_never_fails_for_lack_of_time(pattern):
 @pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "raft-election"))
 def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(pattern):
     text = late_fault_experiment(pattern, "crash")
-    options = plan_of(text).pattern.options
+    options = plan_of(text).subject.pattern.options
     defaults = {name: getattr(options(), name) for name in duration_options(options)}
     # Timeouts grow with the latency unless the experiment sets them, so set each one to its default.
     fixed_timeouts = [f"system.options.{name}={seconds * 1000:g}ms" for name, seconds in defaults.items() if seconds]
@@ -207,7 +207,7 @@ def test_only_a_suspected_schedule_makes_an_exploration_unknown(experiment, is_s
         experiment,
         seed=0,
         experiment_toml="",
-        durations=FaultDurations.of(experiment, None),
+        durations=FaultDurations.of(experiment),
         without_faults=ScheduleResult("pass", why=""),
     )
 
