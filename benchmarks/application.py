@@ -17,7 +17,7 @@ import msgspec
 
 from benchmarks.rows import Row, Size
 from chaosctl.analysis.history.files.search_documents import ApplicationExploration
-from chaosctl.services.backends.launch import load_server
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 
 SHOP = Path(__file__).parents[1] / "examples" / "shop"
@@ -26,7 +26,7 @@ WHOLE_SEARCH_GOAL_S = 60
 
 
 def measure(size: Size) -> Iterator[Row]:
-    if missing := load_server("postgresql").install_command() or load_server("redis").install_command():
+    if missing := load_system("postgresql").install_command() or load_system("redis").install_command():
         yield Row("the shop", None, note=missing)
     elif size is Size.TINY:
         yield _whole_search(_explore("outbox.toml", "--limit=1"))

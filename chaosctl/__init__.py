@@ -24,6 +24,7 @@ _NAMES_BY_MODULE = {
     "analysis.history.files.measurements": ["MeasuredValue"],
     "analysis.metrics.metric": ["Observed"],
     "runner.workloads.workload": ["Invocation", "Outcome", "Workload"],
+    "services.servers.system": ["Indeterminate", "Refused", "ServerNode", "System", "SystemOptions"],
     "faults.link_faults": ["LinkFault"],
     "faults.node_faults": ["NodeFault"],
     "faults.nodes": ["Nodes"],

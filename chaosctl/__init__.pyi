@@ -37,6 +37,11 @@ from chaosctl.node.role import Role as Role
 from chaosctl.runner.workloads.workload import Invocation as Invocation
 from chaosctl.runner.workloads.workload import Outcome as Outcome
 from chaosctl.runner.workloads.workload import Workload as Workload
+from chaosctl.services.servers.system import Indeterminate as Indeterminate
+from chaosctl.services.servers.system import Refused as Refused
+from chaosctl.services.servers.system import ServerNode as ServerNode
+from chaosctl.services.servers.system import System as System
+from chaosctl.services.servers.system import SystemOptions as SystemOptions
 from chaosctl.support.errors import BadInput as BadInput
 from chaosctl.support.errors import ChaosctlError as ChaosctlError
 

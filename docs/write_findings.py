@@ -70,14 +70,14 @@ def _run(name: str) -> dict[str, Any] | None:
 def _setting(one: Experiment, other: Experiment, name: str = "") -> str:
     """Format the options in which `one` differs from `other`. Fall back to `name`, then to its explicit options."""
     mine, others = _options(one), _options(other)
-    service = one.system.service
+    service = one.system.tested_server
     assert service is not None, "findings are about real systems"
     shown = {key: value for key, value in mine.items() if value != others[key]} or (service.options if not name else {})
     return ", ".join(f"`{key} = {toml_text(value)}`" for key, value in shown.items()) or f"`{name or 'default'}`"
 
 
 def _options(experiment: Experiment) -> dict[str, Any]:
-    service = experiment.system.service
+    service = experiment.system.tested_server
     assert service is not None, "findings are about real systems"
     assert service.kind is not None, "findings are about built-in systems"
     return msgspec.structs.asdict(load_system(service.kind).Options(**service.options))

@@ -17,6 +17,7 @@ Crashes come after all of these, because a restart would repair a program that a
 
 from collections.abc import Collection, Iterator
 
+from chaosctl.experiment.catalogue import LoadSystem
 from chaosctl.experiment.default_plan import (
     FAILOVER_S,
     QUICK_RESTART_S,
@@ -28,6 +29,7 @@ from chaosctl.experiment.default_plan import (
 )
 from chaosctl.experiment.model import QueryTable, ServiceTable, SystemTable
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, placeholders
+from chaosctl.experiment.service import service_tables
 from chaosctl.experiment.values import TomlTable, duration_text
 
 APPLICATION_WORKLOAD = "application"
@@ -35,12 +37,6 @@ APPLICATION_WORKLOAD = "application"
 
 DEFAULT_RATE = 10
 """Operations per second. Each causes many messages, and a single worker must keep up."""
-
-SERVER_PORTS = {"postgresql": 5432, "mariadb": 3306, "redis": 6379, "rabbitmq": 5672}
-"""The port number by which placeholders name each kind of server, as in `{db:5432}`."""
-
-SERVERS_BY_QUERY = {"sql": ("postgresql", "mariadb"), "redis": ("redis",), "queue": ("rabbitmq",)}
-"""The servers that answer each source of a query. The other sources, `get` and `command`, go to programs."""
 
 FLAKY_S = 5.0
 """How long a link stays flaky."""
@@ -52,10 +48,10 @@ If it did so at every message, each transaction would fail at its first statemen
 """
 
 
-def ports_of(service: ServiceTable, system: SystemTable) -> tuple[int, ...]:
+def ports_of(service: ServiceTable, system: SystemTable, load_system: LoadSystem) -> tuple[int, ...]:
     """Return the numbers of the ports at which other services can reach this one."""
     if service.kind:
-        return (SERVER_PORTS[service.kind],) if service.kind in SERVER_PORTS else ()
+        return tuple(load_system(service.kind).ports)
     # A program declares a port by using it in a placeholder, such as {listen:8080}.
     ports = set()
     for placeholder in placeholders([service.model_dump(warnings=False), system.environment]):
@@ -64,31 +60,17 @@ def ports_of(service: ServiceTable, system: SystemTable) -> tuple[int, ...]:
     return tuple(sorted(ports))
 
 
-def service_placeholders(system: SystemTable) -> tuple[str, ...]:
-    """Return the placeholders for the addresses of named services, such as "db:5432"."""
-    addresses = []
-    for name, service in system.services.items():
-        if not service.once:
-            addresses += [f"{name}:{port}" for port in ports_of(service, system)]
-    return tuple(addresses)
-
-
-def services_for(query: QueryTable, system: SystemTable) -> list[str]:
+def services_for(query: QueryTable, system: SystemTable, load_system: LoadSystem) -> list[str]:
     """Return the services that can answer a query of `[expect]`. The query must have exactly one source, as `sql`."""
     (source,) = query.sources()
-    return [name for name, service in system.all_services().items() if _can_answer(service, source)]
+    return [name for name in system.replicas() if source in _sources_of(system.services[name], load_system)]
 
 
-def _can_answer(service: ServiceTable, source: str) -> bool:
-    if service.once:
-        return False
-    if source in SERVERS_BY_QUERY:
-        return service.kind in SERVERS_BY_QUERY[source]
-    is_program = service.kind is None
-    if source == "get":
-        has_http_address = bool(service.ready or service.endpoints)
-        return is_program and has_http_address
-    return is_program
+def _sources_of(service: ServiceTable, load_system: LoadSystem) -> Collection[str]:
+    if service.kind:
+        return tuple(load_system(service.kind).queries)
+    has_http_address = service.ready or service.endpoints
+    return ("command", "get") if has_http_address else ("command",)
 
 
 def application_plan(
@@ -103,8 +85,7 @@ def application_plan(
 
 def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFault]:
     """Yield the faults in the order in which they run. `delay_s` is a delay after which clients have timed out."""
-    tables = system["services"].items()
-    services = {name: table for name, table in tables if isinstance(table, dict) and not table.get("once")}
+    services = {name: table for name, table in service_tables(system).items() if not table.get("once")}
     stubs = [name for name, table in services.items() if table.get("stub")]
     servers = [name for name, table in services.items() if "kind" in table]
     programs = [name for name in services if name not in (*servers, *stubs)]

@@ -15,7 +15,10 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.support.user_code import UserCode
 
 SystemClass = type[Any]
-"""A subclass of `systems.system.System`. That package is above this one, so the class cannot be imported here."""
+"""A subclass of `services.servers.system.System`. This package cannot import that one, which is above it."""
+
+LoadSystem = Callable[[str], SystemClass]
+"""Loads a `System` subclass by its name, or from the path of a Python file."""
 
 
 class MetricNeed(Protocol):
@@ -33,8 +36,7 @@ class Catalogue:
     """
 
     systems: tuple[str, ...]
-    load_system: Callable[[str], SystemClass]
-    """Loads a `System` subclass by its name, or from the path of a Python file."""
+    load_system: LoadSystem
 
     patterns: tuple[str, ...]
     """The protocols that chaosctl runs itself, such as "raft". `systems` are real servers, such as "etcd"."""

@@ -11,7 +11,7 @@ from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.values import TomlTable
 from chaosctl.support import masking
 
-SECRET_TABLES = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
+SECRET_TABLES = {"system": ("services", "environment"), "expect": ("effects", "pending")}
 """The tables that may hold secrets, by their parent. Command faults may hold them too."""
 
 # The patterns below name two groups: `value` is the secret, and `name` is the word that announced it.

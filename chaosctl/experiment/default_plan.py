@@ -19,7 +19,7 @@ the damage. The first node gets the most faults, because small services usually 
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.experiment.validation.faults import POWER_CUT
+from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.values import TomlTable, duration_text
 
 DEFAULT_RATE = 30

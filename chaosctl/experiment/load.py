@@ -2,7 +2,7 @@
 
 Loading has these steps:
 
-1. Parse the text (toml.py), and apply the `--set` overrides.
+1. Parse the text, apply the `--set` overrides, and expand `[system.service]` to `[system.services]`.
 2. Read the user's Python files that the experiment names (own_code.py).
 3. Replace secrets by references, add defaults, and convert the bounds of thresholds to numbers.
 4. Build the tables (tables.py), and check the options of the pattern and the workload (options.py).
@@ -21,6 +21,7 @@ from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.selection import Selection
+from chaosctl.experiment.service import expand_short_form
 from chaosctl.experiment.service_defaults import add_defaults
 from chaosctl.experiment.thresholds import convert_thresholds
 from chaosctl.experiment.timeouts import Timeouts
@@ -63,6 +64,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     text = decode(text, file)
     diagnostics = Diagnostics(file, text)
     data = _parse_with_overrides(text, catalogue, overrides, diagnostics)
+    expand_short_form(data, diagnostics)
 
     # The user's Python files may define more patterns, faults and checks.
     code = read_own_code(data, diagnostics)

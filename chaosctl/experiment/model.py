@@ -3,10 +3,6 @@
 The sections below follow a file: latencies, `[system]`, `[network]` and `[disk]`, `[workload]`, `[[faults]]`, and
 `[expect]`. Each class is one TOML table, and each field one key.
 
-A system is one of four things. A *pattern* is a protocol that chaosctl runs itself, such as Raft. A `command` is the
-user's own node, which exchanges JSON messages. A *service* is a program or server that clients reach over the network.
-An *application* is several named services, or a service whose operations have *effects*, such as a row in a table.
-
 The times at the top of a file divide a run like this:
 
     | `duration`          | `grace`       | up to `recovery_timeout` | `settle` |             |
@@ -207,7 +203,7 @@ class OperationTable(RequestTable):
 
 
 SINGLE_SERVICE_NAME = "service"
-"""The name of the service in `[system.service]`."""
+"""`[system.service]` is short for `[system.services.service]`. Alone, this service has the nodes of `system.nodes`."""
 
 
 class ServiceTable(Table):
@@ -247,8 +243,8 @@ class ServiceTable(Table):
     endpoints: list[str] | None = Field(None, min_length=1)
     """In place of `start` and `ready`: the addresses of nodes that already run, such as `["http://10.0.0.1:8080"]`."""
     kind: str | None = None
-    """In place of all these: a system that chaosctl knows (`chaosctl list systems`), or your own `mine.py`.
-    Beside other services, a server for them: `postgresql`, `mariadb`, `redis` or `rabbitmq`."""
+    """In place of all these: a server that chaosctl knows (`chaosctl list systems`), or your own `mine.py`.
+    Alone, the server is tested. Beside your programs, it serves them."""
     options: dict[str, Any] = {}
     """With `kind`: its options."""
     operations: dict[str, OperationTable] = {}
@@ -272,9 +268,8 @@ class ServiceTable(Table):
     start_timeout: Duration = 30.0
     """Longest time from the start of the program until it is ready, or with `once` until it ends."""
     network: Literal["streams", "packets"] | None = None
-    """How chaosctl carries what nodes send to each other: as TCP `streams`, or as IP `packets`."""
-    capture: bool = False
-    """Writes `packets.pcapng` for Wireshark. `frame.interface_name == "dropped"` shows what faults dropped."""
+    """How chaosctl carries what nodes send to each other: as TCP `streams`, or as IP `packets`. It holds for all
+    services. Only streams have labels, which `explore` needs."""
 
     @property
     def subject(self) -> str:
@@ -289,7 +284,7 @@ class SystemTable(TableWithOptions):
     """A built-in pattern (`chaosctl list patterns`), or your own, such as `chain.py`."""
     command: list[str] | None = None
     """Your own node: program and arguments, without a shell."""
-    service: ServiceTable | None = None
+    short_form: ServiceTable | None = Field(None, alias="service")  # Loading moves it into `services`.
     """Your own service, in `[system.service]`."""
     services: dict[str, ServiceTable] = {}
     """Your own application: its programs, databases and brokers, by name."""
@@ -306,16 +301,16 @@ class SystemTable(TableWithOptions):
 
     def text(self) -> str:
         """Describe the system for reports, with its options and number of nodes."""
-        options = self.service.options if self.service else self.written_options()
+        options = self.tested_server.options if self.tested_server else self.written_options()
         return system_text(self.subject, self.broken, options, len(self.node_names()))
 
     @property
     def subject(self) -> str:
         """What is tested, in a few words: the pattern, or the user's program."""
-        if self.service is not None:
-            return self.service.subject
-        if self.services:
+        if self.has_named_programs:
             return APPLICATION_TEXT
+        for service in self.services.values():
+            return service.subject
         return self.pattern or f"your node {' '.join(self.command or ())}".strip()
 
     @property
@@ -325,13 +320,29 @@ class SystemTable(TableWithOptions):
 
     @property
     def has_services(self) -> bool:
-        """Whether the file has `[system.service]` or `[system.services]`."""
-        return self.service is not None or bool(self.services)
+        """Whether the nodes are services."""
+        return bool(self.services)
+
+    @property
+    def has_named_services(self) -> bool:
+        """Whether the file names its services. Their nodes are then named after them."""
+        return self.services.keys() not in (set(), {SINGLE_SERVICE_NAME})
+
+    @property
+    def has_named_programs(self) -> bool:
+        """Whether the named services include the user's programs, and so are an application."""
+        return self.has_named_services and self.tested_server is None
+
+    @property
+    def tested_server(self) -> ServiceTable | None:
+        """The service with a `kind` if it is the only one. Clients then send it the workload."""
+        servers = [service for service in self.services.values() if service.kind]
+        return servers[0] if len(servers) == len(self.services) == 1 else None
 
     @property
     def has_leader_request(self) -> bool:
         """Whether a service can be asked which of its nodes leads."""
-        return any(service.leader for service in self.all_services().values())
+        return any(service.leader for service in self.services.values())
 
     @property
     def start_timeout(self) -> float:
@@ -340,45 +351,35 @@ class SystemTable(TableWithOptions):
         Those programs run one after the other, so their timeouts add up. The nodes then start together, so only the
         longest timeout counts.
         """
-        services = self.all_services().values()
+        services = self.services.values()
         once_s = sum(service.start_timeout for service in services if service.once)
         return once_s + max((service.start_timeout for service in services), default=0)
 
-    def all_services(self) -> dict[str, ServiceTable]:
-        """Return the services by name, whichever form the file uses."""
-        if self.service and not self.services:
-            return {SINGLE_SERVICE_NAME: self.service}
-        return self.services
-
     def path_of(self, service: str) -> tuple[str, ...]:
         """Return where the file has the table of a service."""
-        return ("system", "services", service) if self.services else ("system", "service")
+        return ("system", "services", service) if self.has_named_services else ("system", "service")
 
     def servers(self) -> dict[str, str]:
-        """Return the kind of each database and broker in `[system.services]`, by its name."""
-        return {name: service.kind for name, service in self.services.items() if service.kind}
+        """Return the kind of each server that serves the user's programs, by node."""
+        clients_use = self.client_facing_services()
+        kinds = {name: service.kind for name, service in self.services.items() if name not in clients_use}
+        return {node: kind for name, nodes in self.replicas().items() if (kind := kinds.get(name)) for node in nodes}
 
     def client_facing_services(self) -> list[str]:
-        """Return the services that clients talk to: those with operations, or the single service in any case."""
-        return [name for name, service in self.all_services().items() if service.operations or service is self.service]
+        """Return the services that clients talk to: those with operations, or the only one in any case."""
+        return [name for name, service in self.services.items() if service.operations or len(self.services) == 1]
 
     def replicas(self) -> dict[str, list[str]]:
         """Return the nodes of each service. A `once` program has none, and is left out."""
-        if not self.services:
-            return {SINGLE_SERVICE_NAME: self.node_names()} if self.service else {}
-        nodes_by_service = {}
-        for name, service in self.services.items():
-            if service.once:
-                continue
-            count = service.replicas or 1
-            numbered = [f"{name}-{number}" for number in range(1, count + 1)]
-            nodes_by_service[name] = numbered if count > 1 else [name]
-        return nodes_by_service
+        if not self.has_named_services:
+            return {name: self.node_names() for name in self.services}
+        running = {name: service for name, service in self.services.items() if not service.once}
+        return {name: replica_names(name, service.replicas or 1) for name, service in running.items()}
 
     def operations(self) -> dict[str, OperationTable]:
         """Return the operations of all services."""
         operations: dict[str, OperationTable] = {}
-        for service in self.all_services().values():
+        for service in self.services.values():
             operations |= service.operations
         return operations
 
@@ -389,11 +390,16 @@ class SystemTable(TableWithOptions):
 
     def node_names(self) -> list[str]:
         """Return n1..nN, or the names that the file gives."""
-        if self.services:
+        if self.has_named_services:
             return [node for nodes in self.replicas().values() for node in nodes]
         if isinstance(self.nodes, int):
             return [f"n{number}" for number in range(1, self.nodes + 1)]
         return list(self.nodes)
+
+
+def replica_names(service: str, count: int) -> list[str]:
+    """Return the nodes of a named service: `api-1`, `api-2` and so on, or `api` if there is only one."""
+    return [service] if count == 1 else [f"{service}-{number}" for number in range(1, count + 1)]
 
 
 # `[network]` and `[disk]`.
@@ -552,6 +558,10 @@ class WorkloadTable(TableWithOptions):
 
 
 # `[[faults]]`. The subclass for each kind is in the package `faults`.
+
+
+POWER_CUT = "lose-unsynced"
+"""The value of a crash's `disk` key that simulates a power cut."""
 
 
 class Match(Table):
@@ -812,8 +822,8 @@ class Experiment(Table):
 
     @property
     def is_application(self) -> bool:
-        """Whether there are named services or effects. Then each service is a role."""
-        return bool(self.system.services or self.expect.effects)
+        """Whether there are named programs or effects. Then messages between services have labels."""
+        return self.system.has_named_programs or bool(self.expect.effects)
 
     @property
     def has_trials(self) -> bool:

@@ -28,14 +28,14 @@ FAULT_KEYS = ("faults.*.kind",)
 WORKLOAD_KEYS = ("workload.kind",)
 CHECK_KEYS = ("expect.checks.*", "expect.violates.*")
 METRIC_KEYS = ("highlight.*", "expect.thresholds.*.metric")
-SYSTEM_KEYS = ("system.service.kind",)
+SYSTEM_KEYS = ("system.services.*.kind",)
 ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEYS, *SYSTEM_KEYS, "swarm.*.*")
 
 
 def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
     """Read the files that the raw TOML names. Raises BadInput if one is missing.
 
-    In `data`, this sets `code_folder`, and makes the file name in `system.service.kind` absolute.
+    In `data`, this sets `code_folder`, and makes the file name in the `kind` of a service absolute.
     """
     files = _files_at(data, ALL_KEYS)
     if not files:
@@ -45,7 +45,8 @@ def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
 
     for path, name in _files_at(data, SYSTEM_KEYS).items():
         files[path] = _absolute_system_file(folder, name)
-        data["system"]["service"]["kind"] = files[path]
+        _system, _services, service, _kind = path
+        data["system"]["services"][service]["kind"] = files[path]
 
     code = UserCode.read(folder, files.values())
     for path, name in files.items():

@@ -15,7 +15,7 @@ def place_roles(experiment: Experiment, pattern: Pattern | None) -> NodesByRole:
     system = experiment.system
     if pattern is not None:
         return {role: tuple(nodes) for role, nodes in pattern.place(system.node_names(), system.roles).items()}
-    if experiment.is_application:
+    if system.has_named_services or experiment.expect.effects:
         return {service: tuple(nodes) for service, nodes in system.replicas().items()}
     return {}
 

@@ -1,10 +1,10 @@
-"""What a service under test supports: its workloads, their default checks, and how its traffic is carried.
+"""What services support: their short form, their workloads and default checks, and how their traffic is carried.
 
-A *service* is a program or server that clients reach over the network. A *workload* is what the clients do, such as
-reading and writing keys. A service can have a workload if it offers the operations of that workload's `Interface`.
+A service can have a workload if it offers the operations of that workload's `Interface`.
 
 Traffic between its nodes passes either a TCP proxy (*streams*) or a switch for IP *packets*. Only the switch can lose,
-duplicate or reorder single packets, so a file that asks for these gets the switch by default.
+duplicate or reorder single packets, so a single service whose file asks for these gets the switch by default. An
+application must ask for it, because only streams have labels.
 """
 
 from collections.abc import Iterator, Mapping
@@ -12,8 +12,10 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.experiment.model import Experiment, FaultTable, means_clients
+from chaosctl.experiment.model import SINGLE_SERVICE_NAME, Experiment, FaultTable, means_clients
+from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.values import TomlTable
 
 PACKET_FAULTS = ("loss", "duplicate", "reorder")
 """Faults that affect single packets, which a TCP proxy cannot apply."""
@@ -75,14 +77,41 @@ DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
 """The default checks by workload. Transactions have none, because their isolation level must be declared."""
 
 
+def expand_short_form(data: TomlTable, diagnostics: Diagnostics) -> None:
+    """Move `[system.service]` of a parsed file into `[system.services]`. Errors still name the user's own keys."""
+    system = data.get("system")
+    if not isinstance(system, dict) or not isinstance(system.get("service"), dict):
+        return
+    table = system.pop("service")
+    if "services" in system:
+        diagnostics.add(("system", "service"), "cannot stand beside `services`. Give it a name there.", at_key=True)
+        return
+    system["services"] = {SINGLE_SERVICE_NAME: table}
+    for path in (("system", "services"), ("system", "services", SINGLE_SERVICE_NAME)):
+        diagnostics.written_by_path[path] = ("system", "service")
+
+
+def write_short_form(system: TomlTable) -> None:
+    """Undo `expand_short_form` in a valid `[system]` table."""
+    if list(system.get("services", ())) == [SINGLE_SERVICE_NAME]:
+        system["service"] = system.pop("services")[SINGLE_SERVICE_NAME]
+
+
+def service_tables(system: TomlTable) -> dict[str, TomlTable]:
+    """Return the services of a `[system]` table that may not be valid, without those that are no tables."""
+    services = system.get("services")
+    tables = services.items() if isinstance(services, dict) else ()
+    return {name: table for name, table in tables if isinstance(table, dict)}
+
+
 def transport_of(experiment: Experiment) -> Transport:
     """Return the transport that the file names, or else the one that its system and faults need."""
-    service = experiment.system.service
-    if service is None:
-        return "streams" if experiment.system.services else "message"
-    if service.network:
-        return service.network
-    return "packets" if any(packet_settings(experiment)) else "streams"
+    services = experiment.system.services.values()
+    if not services:
+        return "message"
+    needs_packets = len(services) == 1 and any(packet_settings(experiment))
+    default: Transport = "packets" if needs_packets else "streams"
+    return next((service.network for service in services if service.network), default)
 
 
 def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
@@ -91,9 +120,6 @@ def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
     Settings for clients do not: chaosctl carries their requests as whole messages, and can lose them itself.
     """
     network = experiment.network
-    service = experiment.system.service
-    if service is not None and service.capture:
-        yield ("system", "service", "capture")
     for key in PACKET_KEYS:
         if getattr(network, key):
             yield ("network", key)

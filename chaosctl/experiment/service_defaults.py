@@ -12,6 +12,7 @@ If the service has a `kind`, such as "etcd", the class of that system brings def
 This runs on raw TOML before validation, so values of the wrong type are skipped here and reported later.
 """
 
+from collections.abc import Collection
 from contextlib import suppress
 
 import msgspec
@@ -19,9 +20,9 @@ import msgspec
 from chaosctl.experiment import application
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_plan
-from chaosctl.experiment.model import CLIENT_TIMEOUT_S
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S, SINGLE_SERVICE_NAME, replica_names
 from chaosctl.experiment.promises import promised_checks
-from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES
+from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, service_tables
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.type_hints import is_share
 from chaosctl.experiment.validation.scope import find_system
@@ -40,7 +41,7 @@ DEFAULT_DURATION = "30s"
 DEFAULT_NODE_COUNT = 3
 
 SERVER_START_TIMEOUT = "2m"
-"""For a database or broker in `[system.services]`."""
+"""For a server beside the user's programs."""
 
 EVENTUAL_SETTLE_TIME = "10s"
 """How long the replicas of an eventually consistent service get to converge before the final reads."""
@@ -51,7 +52,7 @@ def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
     system = data.get("system")
     if not isinstance(system, dict):
         return
-    has_services = "services" in system or isinstance(system.get("service"), dict)
+    has_services = "services" in system
     if not (has_services or "command" in system):
         return  # A built-in pattern declares its own defaults.
 
@@ -72,15 +73,17 @@ def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
 def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
     system = data["system"]
-    system_class = None
-    if "services" in system:
-        _add_server_start_timeouts(system)
-        if "nodes" in system:
-            diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
-    else:
-        system_class = find_system(system["service"].get("kind"), catalogue)
-        _add_single_service_defaults(data, system_class)
-    if "services" in system or data["expect"].get("effects"):
+    services = service_tables(system)
+    if "nodes" in system and list(services) != [SINGLE_SERVICE_NAME]:
+        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
+    tested_class = None
+    for name, service in services.items():
+        if server_class := find_system(service.get("kind"), catalogue):
+            _add_server_defaults(service, server_class, is_tested=len(services) == 1)
+            tested_class = server_class if len(services) == 1 else None
+        if len(services) == 1:
+            _add_node_count(data, name, tested_class)
+    if _has_named_programs(system) or data["expect"].get("effects"):
         system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
     network = data.setdefault("network", {})
@@ -89,7 +92,7 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
 
     is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
     uses_default_plan = _omits_faults(data) and not is_ambiguous
-    _add_workload_defaults(data, system_class, uses_default_plan=uses_default_plan)
+    _add_workload_defaults(data, tested_class, uses_default_plan=uses_default_plan)
 
     if "eventual" in _promises(data):
         data.setdefault("settle", EVENTUAL_SETTLE_TIME)
@@ -101,38 +104,32 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
 # `[system]`.
 
 
-def service_tables(system: TomlTable) -> list[TomlTable]:
-    """Return the tables of all services, whichever form the file uses."""
-    services = system.get("services")
-    tables = list(services.values()) if isinstance(services, dict) else [system.get("service")]
-    return [table for table in tables if isinstance(table, dict)]
-
-
-def _add_server_start_timeouts(system: TomlTable) -> None:
-    for table in service_tables(system):
-        if "kind" in table:
-            table.setdefault("start_timeout", SERVER_START_TIMEOUT)
-
-
-def _add_single_service_defaults(data: TomlTable, system_class: SystemClass | None) -> None:
-    """Add the keys that follow from the service's `endpoints`, or from the class that its `kind` names."""
-    system = data["system"]
-    service = system["service"]
-    if system_class is not None and isinstance(options := service.get("options"), dict):
+def _add_server_defaults(service: TomlTable, server_class: SystemClass, *, is_tested: bool) -> None:
+    """Add the keys that follow from the class that a service's `kind` names."""
+    if isinstance(options := service.get("options"), dict):
         # The class reads these options as the file has them, so "20%" must be a number by then.
-        shares = {field.name for field in msgspec.structs.fields(system_class.Options) if is_share(field.type)}
+        shares = {field.name for field in msgspec.structs.fields(server_class.Options) if is_share(field.type)}
         options.update({name: parse_share(options[name]) for name in shares & options.keys()})
+    if is_tested or service.get("replicas", 1) != 1:  # The defaults of a class are for its cluster.
+        for key, value in server_class.defaults.items():
+            service.setdefault(key, value)
+    if not is_tested:
+        service.setdefault("start_timeout", SERVER_START_TIMEOUT)
+
+
+def _add_node_count(data: TomlTable, name: str, server_class: SystemClass | None) -> None:
+    """Add the number of nodes of the only service, where its `replicas`, its `endpoints` or its class tell it."""
+    system = data["system"]
+    service = system["services"][name]
+    table, key = (system, "nodes") if name == SINGLE_SERVICE_NAME else (service, "replicas")
     if isinstance(service.get("replicas"), int):
-        system.setdefault("nodes", service["replicas"])
+        table.setdefault(key, service["replicas"])
     endpoints = service.get("endpoints")
     if isinstance(endpoints, list) and endpoints:
-        system.setdefault("nodes", len(endpoints))
+        table.setdefault(key, len(endpoints))
         data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
-    if system_class:
-        for key, value in system_class.defaults.items():
-            service.setdefault(key, value)
-        if not system_class.is_cluster:
-            system.setdefault("nodes", 1)
+    if server_class and not server_class.is_cluster:
+        table.setdefault(key, 1)
 
 
 # `[workload]` and the checks that follow from it.
@@ -150,7 +147,7 @@ def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *,
 
     workload_kind = workload.get("kind")
     if not workload_kind:
-        workload_kind = system_class.workloads[0] if system_class else _infer_workload(operations)
+        workload_kind = next(iter(system_class.workloads), None) if system_class else _infer_workload(operations)
     if workload_kind is None or workload_kind not in INTERFACES:
         return
     workload["kind"] = workload_kind
@@ -173,7 +170,8 @@ def _default_checks(
     if promises or (uses_default_plan and system_class is None):
         checks = promised_checks(workload, promises) or checks
     if system_class and workload.startswith("txn-"):
-        checks += _isolation_checks(data["system"]["service"], system_class)
+        (server,) = service_tables(data["system"]).values()
+        checks += _isolation_checks(server, system_class)
     return checks
 
 
@@ -208,19 +206,22 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 # `[[faults]]`.
 
 
+def default_plan_for(
+    system: TomlTable, timeout_s: float, promises: Collection[str], duration_s: float | None
+) -> DefaultPlan:
+    """Return the default faults for a `[system]` table: on the links of an application, or else within a cluster."""
+    if _has_named_programs(system):
+        return application.application_plan(system, timeout_s, promises, duration_s)
+    return default_plan(_node_names(system) or ["n1"], timeout_s, promises, duration_s)
+
+
 def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Add the default faults of a service, with the times and the rate that they need."""
     system = data["system"]
-    timeout_s = _client_timeout_s(data)
-    promises = _promises(data)
-    nodes = _node_names(system)
-    duration_s = _seconds_or_none(data.get("duration"))
-    if isinstance(system.get("services"), dict):
-        plan = application.application_plan(system, timeout_s, promises, duration_s)
-    else:
-        plan = default_plan(nodes or ["n1"], timeout_s, promises, duration_s)
+    timeout_s = _seconds_or_none(data["workload"].get("timeout")) or CLIENT_TIMEOUT_S
+    plan = default_plan_for(system, timeout_s, _promises(data), _seconds_or_none(data.get("duration")))
     _add_faults_and_times(data, plan, diagnostics)
-    if not nodes:
+    if not _node_names(system):
         data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.
 
     workload = data["workload"]
@@ -250,9 +251,15 @@ def _omits_faults(data: TomlTable) -> bool:
     return "faults" not in data and "script" not in data["workload"]
 
 
+def _has_named_programs(system: TomlTable) -> bool:
+    """Return what `SystemTable.has_named_programs` will be."""
+    services = service_tables(system)
+    return len(services) > 1 or any(name != SINGLE_SERVICE_NAME and "kind" not in services[name] for name in services)
+
+
 def _first_operations(system: TomlTable) -> object:
     """Return the `operations` of the first service that has any, or None."""
-    for service in service_tables(system):
+    for service in service_tables(system).values():
         if service.get("operations"):
             return service["operations"]
     return None
@@ -265,17 +272,17 @@ def _promises(data: TomlTable) -> list[str]:
 
 
 def _node_names(system: TomlTable) -> list[str]:
-    """Return the names for `nodes`, which is a count or a list of names. Empty if it is neither."""
+    """Return the nodes of the first service. Empty if `nodes` or `replicas` is invalid."""
+    name, service = next(iter(service_tables(system).items()), (SINGLE_SERVICE_NAME, {}))
+    if name != SINGLE_SERVICE_NAME:
+        replicas = service.get("replicas", 1)
+        return replica_names(name, min(replicas, MAX_NODES)) if isinstance(replicas, int) else []
     nodes = system.get("nodes", DEFAULT_NODE_COUNT)
     if isinstance(nodes, int):  # Validation rejects a huge count later. Until then, it must not fill the memory.
         return [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))]
     if isinstance(nodes, list) and all(isinstance(name, str) for name in nodes):
         return nodes
     return []
-
-
-def _client_timeout_s(data: TomlTable) -> float:
-    return _seconds_or_none(data["workload"].get("timeout")) or CLIENT_TIMEOUT_S
 
 
 def _seconds_or_none(value: object) -> float | None:

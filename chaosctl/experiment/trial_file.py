@@ -17,12 +17,13 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.experiment.service_defaults import service_tables
+from chaosctl.experiment.service import expand_short_form, service_tables, write_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_file
 from chaosctl.experiment.values import TomlTable, toml_assignments
 from chaosctl.support.errors import BadInput
+from chaosctl.support.user_code import is_user_file
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
 """The keys that come from the application's file."""
@@ -85,9 +86,13 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
 
     # Programs start relative to the application's file, which may be in another folder than this one.
     # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
-    for service in service_tables(application["system"]):
+    expand_short_form(application, Diagnostics(str(file)))
+    for service in service_tables(application["system"]).values():
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
+        if is_user_file(service.get("kind")):
+            service["kind"] = str((file.parent / service["kind"]).resolve())
+    write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 
     inherited = {key: value for key, value in application.items() if key in INHERITED_TOP_LEVEL_KEYS}
     inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT_KEYS}

@@ -184,8 +184,7 @@ class Conductor:
         await self.recovery_timer.run(self.recovery.wait_for_all)
         has_probed = self.clients.tally.invoked > invoked_before
 
-        service = self.plan.experiment.system.service
-        if has_probed and service and service.endpoints:
+        if has_probed and any(service.endpoints for service in self.plan.experiment.system.services.values()):
             # chaosctl did not start this service, so it outlives the run, and the probes may have left locks or
             # messages in it. The final reads release those locks and drain those messages.
             await self.recovery.read_finally(timeout_ns=0)

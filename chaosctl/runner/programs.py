@@ -2,16 +2,13 @@
 
 Paths become absolute, because each node runs in its own folder and the copy of the experiment in the results must stay
 runnable.
-
-An experiment names its programs in one of three ways. `system.command` is a node that speaks Maelstrom's protocol.
-`system.service` is one server, either the user's own or of a `kind` that chaosctl knows, such as etcd.
-`system.services` is an *application*: several named services, databases and brokers.
 """
 
 import os
 import shutil
 import sys
 from collections.abc import Sequence
+from itertools import chain
 from pathlib import Path
 
 from chaosctl.experiment.credentials import tables_with_secrets
@@ -38,7 +35,6 @@ def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
     _require_environment_variables(experiment, toml_file)
 
     system = _resolve_system(experiment.system, toml_file)
-    _require_installed_system(experiment, toml_file)
     _require_installed_servers(experiment, toml_file)
     _check_namespaces(experiment, toml_file)
 
@@ -49,30 +45,18 @@ def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
 # What this machine must have.
 
 
-def _require_installed_system(experiment: Experiment, toml_file: Path) -> None:
-    """Raise BadInput if the system that `kind` names is not installed, or is too old for its options."""
-    system = experiment.system
-    if system.service and system.service.kind:
-        system_class = load_system(system.service.kind)
-        if install_command := system_class.install_command():
-            raise BadInput(
-                f"{toml_file}: system.service.kind: {system.subject} is not installed. Run: {install_command}"
-            )
-        if problem := system_class.why_too_old_for(system.service.options):
-            raise BadInput(
-                f"{toml_file}: system.service.options.{problem} Put the folder of a newer one first in PATH."
-            )
-
-
 def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
-    """Raise BadInput if a server of an application, or the driver with which chaosctl asks it, is not installed."""
-    for name, kind in experiment.system.servers().items():
-        from chaosctl.services.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
-
-        if install_command := SERVERS[kind].install_command():
-            raise BadInput(
-                f"{toml_file}: system.services.{name}.kind: needs {kind} and its Python driver. Run: {install_command}"
-            )
+    """Raise BadInput if a server or its driver is not installed, or if the server is too old for its options."""
+    system = experiment.system
+    for name, service in system.services.items():
+        if not service.kind:
+            continue
+        server_class = load_system(service.kind)
+        table = f"{toml_file}: {path_text(system.path_of(name))}"
+        if install_command := server_class.install_command():
+            raise BadInput(f"{table}.kind: {service.subject} is not installed. Run: {install_command}")
+        if problem := server_class.why_too_old_for(service.options):
+            raise BadInput(f"{table}.options.{problem} Put the folder of a newer one first in PATH.")
 
 
 def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
@@ -83,7 +67,7 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
     """
     system = experiment.system
     transport = transport_of(experiment)
-    has_servers = any(service.kind for service in system.all_services().values())
+    has_servers = any(service.kind for service in system.services.values())
     uses_namespaces = transport == "packets" or (transport == "streams" and has_servers)
     reason = why_namespaces_are_forbidden() if uses_namespaces else None
     if not reason:
@@ -91,7 +75,8 @@ def _check_namespaces(experiment: Experiment, toml_file: Path) -> None:
 
     if transport == "packets":
         # Point to the first setting that needs packets. If there is none, the file asks for them with `network`.
-        setting = next(packet_settings(experiment), ("system", "service", "network"))
+        network_keys = [(*system.path_of(name), "network") for name, table in system.services.items() if table.network]
+        setting = next(chain(packet_settings(experiment), network_keys))
         raise BadInput(f"{toml_file}: {path_text(setting)}: needs a network for each node, but {reason}")
     sys.stderr.write(f"Other users of this machine can connect to {system.subject} during the run: {reason}\n")
 
@@ -121,13 +106,10 @@ def _resolve_system(system: SystemTable, toml_file: Path) -> SystemTable:
     changes: dict[str, object] = {}
     if system.command:
         changes["command"] = _resolve_command(system.command, toml_file, "system.command")
-    if system.services:
-        changes["services"] = {
-            name: _resolve_service(service, toml_file, f"system.services.{name}")
-            for name, service in system.services.items()
-        }
-    if system.service:
-        changes["service"] = _resolve_service(system.service, toml_file, "system.service")
+    changes["services"] = {
+        name: _resolve_service(service, toml_file, path_text(system.path_of(name)))
+        for name, service in system.services.items()
+    }
     return system.model_copy(update=changes)
 
 

@@ -32,11 +32,13 @@ def recorded_experiment(run: StoredRun) -> Experiment:
 
     A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
     """
-    service = run.experiment.system.service
+    system = run.experiment.system
+    tables = {f"system.services.{name}": service for name, service in system.services.items()}
     overrides = []
-    if service and is_user_file(service.kind):
-        # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
-        overrides = [f'system.service.kind="{PLACEHOLDER_KIND}"', "system.service.options={}", "swarm={}"]
+    for key, service in (tables | {"system.service": system.service}).items():
+        if service and is_user_file(service.kind):
+            # The placeholder has no options. `[swarm]` lists other values for keys, and may name those options too.
+            overrides += [f'{key}.kind="{PLACEHOLDER_KIND}"', f"{key}.options={{}}", "swarm={}"]
 
     built_in = catalogue()
     restricted_catalogue = replace(

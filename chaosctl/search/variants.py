@@ -17,7 +17,7 @@ from pathlib import Path
 import tomli
 
 from chaosctl.analysis.history.files.search_documents import LabelPart
-from chaosctl.experiment.model import SystemTable
+from chaosctl.experiment.model import SINGLE_SERVICE_NAME, SystemTable
 from chaosctl.experiment.values import toml_text
 from chaosctl.support.errors import BadInput
 
@@ -63,7 +63,8 @@ def list_variants(
     """
     dimensions: list[_Dimension] = []
     if commands:
-        program_key = "system.service.start" if any(system.service for system in systems) else "system.command"
+        is_short_form = any(SINGLE_SERVICE_NAME in system.services for system in systems)
+        program_key = "system.service.start" if is_short_form else "system.command"
         dimensions.append(_command_dimension(commands, program_key))
     if broken:
         dimensions.append(_broken_dimension(broken, is_broken=any(system.broken for system in systems)))

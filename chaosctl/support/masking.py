@@ -87,18 +87,15 @@ def mask(value: Any) -> Any:
     return _map_texts(value, lambda text: mask_bytes(text.encode(errors="replace")).decode(errors="replace"))
 
 
-def mask_bytes(data: bytes, *, keep_length: bool = False) -> bytes:
-    """Return data with references in place of secrets, or with asterisks if it must keep its length."""
+def mask_bytes(data: bytes) -> bytes:
+    """Return data with references in place of secrets."""
     masked = bytearray()
     position = 0
     for start, end, variable in _find_secrets(data):
         if end <= position:
             continue  # This secret lies inside one that is already masked.
         masked += data[position:start]  # Empty if this secret overlaps the previous one.
-        if keep_length:
-            masked = masked.ljust(end, b"*")
-        else:
-            masked += f"${{{variable}}}".encode()
+        masked += f"${{{variable}}}".encode()
         position = end
     return bytes(masked) + data[position:]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pymysql
 
-from chaosctl.services.backends.launch import create_server, is_serving
+from chaosctl.services.backends.launch import BackendServer
 from chaosctl.services.linux.users import current_user
 
 ADDRESS = "@:lost-commit"
@@ -35,9 +35,9 @@ def run(connection, statement):
 @contextmanager
 def running(folder):
     """Run a server on this data directory for the duration of the block."""
-    mariadb = create_server("mariadb", folder, ADDRESS)
-    with subprocess.Popen(mariadb.start()[0], stderr=subprocess.DEVNULL) as process:
-        while not is_serving(mariadb):
+    mariadb = BackendServer("mariadb", folder, ADDRESS)
+    with subprocess.Popen(mariadb.command(), stderr=subprocess.DEVNULL) as process:
+        while not mariadb.is_serving():
             time.sleep(0.05)
         yield connect()
         process.terminate()

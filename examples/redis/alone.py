@@ -2,7 +2,7 @@
 
 from redis import Redis
 
-from chaosctl.services.servers.system import System
+from chaosctl import System
 
 
 class RedisAlone(System):

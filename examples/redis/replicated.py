@@ -7,8 +7,7 @@ from redis import Redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from chaosctl.node.messages import ErrorCode
-from chaosctl.services.servers.system import Options, Refused, System
+from chaosctl import ErrorCode, Refused, System, SystemOptions
 
 CAS = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('set', KEYS[1], ARGV[2]) end"
 
@@ -18,7 +17,7 @@ class Client(NamedTuple):
     primary: Redis
 
 
-class RedisOptions(Options, frozen=True):  # The keys of [system.service.options].
+class RedisOptions(SystemOptions, frozen=True):  # The keys of [system.service.options].
     read_replicas: bool = False
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.services.servers.system import load_system
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands
 from tests.conftest import IS_FULL
 
@@ -48,7 +48,7 @@ def chaosctl(environment, monkeypatch):
 @pytest.mark.scaled
 def test_commands_of_the_readme_need_no_checkout(chaosctl):
     """CI only validates the experiments that need real time. `make conformance` runs them."""
-    if install_command := SERVERS["postgresql"].install_command() or SERVERS["redis"].install_command():
+    if install_command := load_system("postgresql").install_command() or load_system("redis").install_command():
         pytest.skip(install_command)
     for command in dict.fromkeys(find_commands(ROOT / "README.md")):
         if command.text in NOT_RUN:

@@ -10,13 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.experiment.application import SERVER_PORTS
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
-from chaosctl.services.adapter.servers import SERVERS
 from chaosctl.support.errors import BadInput
 
 ROOT = Path(__file__).parents[2]
@@ -83,17 +81,16 @@ def test_operations_that_nothing_judges_are_an_error():
         load_file(SHOP, catalogue(), ["expect={}"])
 
 
-def test_placeholders_name_the_ports_of_the_servers():
-    assert {kind: server.ports[0] for kind, server in SERVERS.items()} == SERVER_PORTS
-
-
 @pytest.mark.parametrize(
     ("override", "message"),
     [
         ('system.environment.DATABASE="{db:5433}"', "write {db:5432}"),
         ('system.environment.BROKER="{brokr:6379}"', 'Did you mean "broker:6379"'),
         ("system.services.db.kind=postgres", 'Did you mean "postgresql"'),
-        ("system.services.broker.replicas=2", "cannot stand beside `kind`"),
+        ("system.services.broker.replicas=2", "must be 1"),
+        ("system.services.db.options.isolation=linear", "serializable"),
+        ('system.services.api.endpoints=["http://a:80"]', "cannot stand beside services that chaosctl starts"),
+        ("system.services.broker.folder=here", "cannot stand beside `kind`"),
         ('system.services.second_db={ kind = "mariadb" }', "needs `service`"),
         ("system.services.api.operations.order.retrys=1", 'Did you mean "retries"'),
         ("system.services.api.headers={}", "has no ID"),
@@ -117,6 +114,27 @@ def test_a_value_of_the_wrong_type_causes_no_traceback(value):
     for key in (*(f"system.services{key}" for key in service_keys), *other_keys):
         with suppress(BadInput):
             load_file(SHOP, catalogue(), [f"{key}={value}"])
+
+
+@pytest.mark.parametrize("kind", catalogue().systems)
+def test_every_server_can_stand_beside_an_application(kind):
+    port = catalogue().load_system(kind).ports[0]
+    overrides = [f"system.services.more.kind={kind}", f'system.environment.MORE="{{more:{port}}}"']
+    experiment = load_file(SHOP, catalogue(), [*overrides, 'expect={ effects.paid.command = ["true"] }'])
+    assert {"crash-more", "reset-worker-to-more"} <= {fault.name for fault in experiment.faults}
+
+
+@pytest.mark.parametrize(
+    ("override", "message"),
+    [
+        ('faults=[{ kind = "crash", target = "db", when.message = "COMMIT" }]', "needs labels"),
+        ('faults=[{ kind = "reset", match.message = "COMMIT" }]', "needs labels"),
+        ("system.services.db.network=streams", "all share one network"),
+    ],
+)
+def test_packets_exclude_what_needs_streams(override, message):
+    with pytest.raises(BadInput, match=message):
+        load_file(SHOP, catalogue(), ["system.services.api.network=packets", override])
 
 
 def test_a_missing_server_names_its_package(monkeypatch):

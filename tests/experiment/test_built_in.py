@@ -36,7 +36,8 @@ def test_every_experiment_is_the_same_after_dump_and_load(experiments):
 def test_every_pattern_and_system_has_an_experiment(experiments):
     systems = [experiment.system for experiment in experiments.values()]
     assert {system.pattern for system in systems if system.pattern} == set(catalogue().patterns)
-    assert {system.service.kind for system in systems if system.service} == set(catalogue().systems)
+    testable = {kind for kind in catalogue().systems if catalogue().load_system(kind).workloads}
+    assert {system.tested_server.kind for system in systems if system.tested_server} == testable
 
 
 def test_every_folder_has_exactly_one_experiment_to_start_with():

@@ -9,7 +9,6 @@ import tomllib
 import pytest
 
 from chaosctl.experiment import library
-from chaosctl.services.backends import BACKEND_SERVERS
 from tests.conftest import EXPERIMENTS, IS_FULL, text_of
 from tests.services.backends.conftest import need
 
@@ -60,6 +59,6 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
 def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     if "processes" not in runtimes_of(name):
         pytest.skip("the experiment runs only in simulation")
-    need(*(kind for kind in BACKEND_SERVERS if f'"{kind}"' in text_of(name)))
+    need(*(kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)))
     run = on_processes(name)
     assert run.as_expected, run.why

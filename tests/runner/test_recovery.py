@@ -75,7 +75,7 @@ def test_waiting_does_not_overwrite_lost_data(run_with):
     assert run_with("forgets", nodes=1).violated == {"linearizable"}
 
 
-SYSTEM_FILE_TEMPLATE = """from chaosctl.services.servers.system import System
+SYSTEM_FILE_TEMPLATE = """from chaosctl import System
 class Mine(System):
     ports, workloads = (80,), ("key-value",)
     def start(self): return [["sleep", "600"]]

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 
-from chaosctl.services.adapter.driver import Instructions, SystemDriver
+from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, SystemDriver
 from chaosctl.services.servers.system import ServerNode
 
 HANG_UP = 0
@@ -137,7 +137,5 @@ def create_driver(port, read=None, write=None, scheme="http", timeout_s=20, **op
         listening={80: "here:1"},
         addresses={name: {80: f"{name}:80"} for name in names},
     )
-    instructions = Instructions(
-        kind=None, options=options, node=node, namespaces=[], start_timeout=1, timeout=timeout_s
-    )
+    instructions = Instructions(ProgramRecipe(options), node=node, namespaces=[], start_timeout=1, timeout=timeout_s)
     return SystemDriver(instructions)

@@ -15,7 +15,8 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import RunError
 from tests.conftest import is_as_expected
 
@@ -155,6 +156,48 @@ ready = "http://{listen:80}/"
 operations.audit.post = "/{id}"
 """
 
+ETCD_API = with_program(
+    "planted_etcd_api.py",
+    """name = "etcd-api"
+duration = "3s"
+stepwise = true
+grace = "0s"
+faults = [{ kind = "crash", target = "db", at = "1s", duration = "1s" }]
+workload = { rate = 5, timeout = "10s" }
+expect = { effects.order.get = "/", deadline = "1s" }
+[system.services]
+db.kind = "etcd"
+[system.services.api]
+start = [PROGRAM, "{listen:80}", "{db:2379}"]
+ready = "http://{listen:80}/"
+operations.order.post = "/{id}"
+""",
+)
+
+BANK_CLASS = f"""
+import json
+from http.client import HTTPConnection
+from chaosctl import System
+
+class Bank(System):
+    ports = (80,)
+    queries = ("get",)
+    working_folder = FOLDER
+
+    def start(self):
+        return [["python3", "{HERE / "planted_application.py"}", "bank", self.node.listen_address(80).port]]
+
+    def connect(self):
+        client = HTTPConnection(self.node.listen(80))
+        client.connect()
+        return client
+
+    def query(self, client, query):
+        client.request("GET", query.get)
+        return [payment["order"] for payment in json.load(client.getresponse())["payments"]]
+"""
+"""The bank of SHOP as a server that the user describes."""
+
 LOST_REQUESTS = '{ kind = "reset", from = "worker", to = "bank", at = "1s", duration = "1s" }'
 
 
@@ -165,7 +208,7 @@ def run(tmp_path, monkeypatch):
 
     def run(experiment, *overrides, servers=()):
         for kind in servers:
-            if missing := SERVERS[kind].install_command():
+            if missing := load_system(kind).install_command():
                 pytest.skip(missing)
         file = experiment
         if isinstance(experiment, str):
@@ -273,8 +316,32 @@ def test_outcomes_belong_to_their_operation_and_a_deadline_replaces_pending(run)
 
 
 @pytest.mark.conformance
-def test_an_unused_server_prevents_a_pass(run):
-    verdict = run(SHOP, "system.services.cache.kind=redis", servers=["redis"]).verdict
+def test_a_class_of_the_user_serves_an_application_and_answers_its_queries(run, tmp_path):
+    (tmp_path / "bank.py").write_text(BANK_CLASS.replace("FOLDER", repr(str(tmp_path))))
+    verdict = run(SHOP, 'system.services.bank={ kind = "bank.py" }', "system.environment.BUG=none").verdict
+    assert verdict.verdict == "pass", verdict.why
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("network", "replicas", "bug", "expected"),
+    [("streams", 3, "none", "pass"), ("packets", 1, "none", "pass"), ("packets", 1, "swallows", "fail")],
+)
+def test_an_application_uses_etcd_over_either_network(run, network, replicas, bug, expected):
+    if refused := why_namespaces_are_forbidden():
+        pytest.skip(refused)
+    overrides = (f"system.services.api.network={network}", f"system.services.db.replicas={replicas}")
+    verdict = run(ETCD_API, *overrides, f"system.environment.BUG={bug}", servers=["etcd"]).verdict
+    assert verdict.verdict == expected, verdict.why
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("network", ["streams", "packets"])
+def test_an_unused_server_prevents_a_pass(run, network):
+    if refused := why_namespaces_are_forbidden():
+        pytest.skip(refused)
+    unused_server = f'system.services.cache={{ kind = "redis", network = "{network}" }}'
+    verdict = run(ETCD_API, unused_server, servers=["etcd", "redis"]).verdict
     assert verdict.verdict == "unknown"
     assert "No program connected to cache" in verdict.why
 

@@ -164,7 +164,7 @@ def test_an_invalid_system_gets_one_helpful_error(service, other_tables, message
     [
         ("import no_such_module", "ModuleNotFoundError"),
         ("x = 1", "must have one class"),
-        ("from chaosctl.services.servers.system import System\nclass Mine(System): ...", "Mine needs `ports`"),
+        ("from chaosctl import System\nclass Mine(System): ...", "Mine needs `ports`"),
     ],
 )
 def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, message):

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 from tests.services.test_application import EXAMPLES, SHOP
 
@@ -34,7 +34,7 @@ def _python_of_the_tests_comes_first(monkeypatch):
 @pytest.fixture
 def servers():
     """Skip the test unless PostgreSQL and Redis are installed."""
-    if missing := SERVERS["postgresql"].install_command() or SERVERS["redis"].install_command():
+    if missing := load_system("postgresql").install_command() or load_system("redis").install_command():
         pytest.skip(missing)
 
 

@@ -225,6 +225,33 @@ def test_an_invalid_service_gets_one_helpful_error(text, message):
     assert len(raised.value.diagnostics) == 1
 
 
+def test_an_error_in_the_short_form_names_the_line_and_key_of_the_file():
+    with pytest.raises(BadInput) as raised:
+        load(service_file(service_keys='strat_timeout = "1s"'), catalogue(), overrides=["system.service.member=x"])
+    places = [(error.file, error.line, error.path) for error in raised.value.diagnostics]
+    assert places == [
+        ("--set system.service.member=x", 0, "system.service.member"),
+        ("<text>", 7, "system.service.strat_timeout"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("keys", "nodes", "has_partitions"),
+    [
+        ('kind = "etcd"\nreplicas = 2\noptions.serializable = true', ["db-1", "db-2"], True),
+        ('kind = "mariadb"', ["db"], False),
+        (f'endpoints = ["http://a:80", "http://b:80"]\noperations = {{ {READ}, {WRITE} }}', ["db-1", "db-2"], False),
+    ],
+    ids=["cluster", "one server", "endpoints"],
+)
+def test_a_named_service_accepts_the_keys_of_the_short_form(keys, nodes, has_partitions):
+    experiment = load(f'name = "x"\n[system.services.db]\n{keys}', catalogue())
+    assert experiment.system.node_names() == nodes
+    assert experiment.expect.checks
+    assert any(fault.kind == "partition" for fault in experiment.faults) == has_partitions
+    assert_survives_a_dump(experiment)
+
+
 def test_text_for_a_choice_of_numbers_is_an_input_error():
     text = 'name = "x"\n[system.service]\nkind = "galera"\noptions.wsrep_sync_wait = "on"'
     with pytest.raises(BadInput, match='must be one of 0, 1, not "on"'):

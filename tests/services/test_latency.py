@@ -36,7 +36,7 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Register).serve_forever(
 
 SLOW_SYSTEM_WITH_ONE_CLIENT = """
 import time
-from chaosctl.services.servers.system import System
+from chaosctl import System
 
 class Slow(System):
     ports = (80,)

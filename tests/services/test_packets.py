@@ -7,11 +7,9 @@ waits for a line on stdin, so that the test can apply its fault first.
 import json
 import os
 import signal
-import struct
 import subprocess
 import sys
 import uuid
-from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 from subprocess import PIPE
@@ -55,7 +53,7 @@ def mark(monkeypatch):
 
 @pytest.mark.usefixtures("mark")
 def test_a_correct_store_passes_under_packet_faults(tmp_path):
-    overrides = (f"faults=[{', '.join(PACKET_FAULTS)}]", "duration=3s", "system.service.capture=true")
+    overrides = (f"faults=[{', '.join(PACKET_FAULTS)}]", "duration=3s")
     plan = load_plan(KVD_EXPERIMENT, seed=1, overrides=overrides, simulate=False)
 
     finished = run_one(plan, tmp_path, simulate=False)
@@ -64,32 +62,6 @@ def test_a_correct_store_passes_under_packet_faults(tmp_path):
     assert finished.verdict.checks["linearizable"].result == "pass"
     assert all(row.touched for row in finished.recording.faults if row.phase == "healed")
     assert json.loads((finished.folder / "run.json").read_text())["mechanism"] == "packets"
-    captured = packets_per_interface((finished.folder / "packets.pcapng").read_bytes())
-    assert captured["delivered"] > captured["dropped"] > 0
-
-
-INTERFACE_DESCRIPTION_BLOCK = 1
-ENHANCED_PACKET_BLOCK = 6
-
-
-def packets_per_interface(capture):
-    """Return how many packets a pcapng file has by interface, as Wireshark would."""
-    names = []
-    counts = Counter()
-    offset = 0
-    while offset < len(capture):
-        # A block begins with its type and size, and ends with its size again.
-        kind, size = struct.unpack_from("=II", capture, offset)
-        assert struct.unpack_from("=I", capture, offset + size - 4) == (size,)
-        if kind == INTERFACE_DESCRIPTION_BLOCK:
-            # The first option is the name of the interface.
-            (length,) = struct.unpack_from("=H", capture, offset + 18)
-            names.append(capture[offset + 20 : offset + 20 + length].decode())
-        elif kind == ENHANCED_PACKET_BLOCK:
-            (interface,) = struct.unpack_from("=I", capture, offset + 8)
-            counts[names[interface]] += 1
-        offset += size
-    return counts
 
 
 ENTER_NAMESPACE = """

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from chaosctl.services.adapter.driver import Instructions, SystemDriver
+from chaosctl.services.adapter.driver import Instructions, ServerRecipe, SystemDriver
 from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode
 
 READ = {"type": "read", "msg_id": 1}
@@ -60,7 +60,7 @@ def driver(tmp_path):
     file.write_text(DESCRIPTION)
     node = ServerNode(name="n1", names=["n1"], folder=str(tmp_path), listening={}, addresses={})
     driver = SystemDriver(
-        Instructions(kind=str(file), options={}, node=node, namespaces=[], start_timeout=1, timeout=1)
+        Instructions(ServerRecipe(str(file), options={}), node=node, namespaces=[], start_timeout=1, timeout=1)
     )
     assert driver.perform(READ) == []
     return driver

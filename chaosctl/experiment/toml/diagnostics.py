@@ -30,6 +30,8 @@ class Diagnostics:
         """The `--set` argument that set each path."""
         self.misspelling_by_path: dict[KeyPath, str] = {}
         """The spelling in the file of each misspelt key, by its corrected path."""
+        self.written_by_path: dict[KeyPath, KeyPath] = {}
+        """Where the file has each table that the loader has moved, by its new path."""
         self._errors: list[Diagnostic] = []
         self._error_paths: set[KeyPath] = set()
         """The paths that have an error, such as ("faults", 0, "kind")."""
@@ -58,6 +60,14 @@ class Diagnostics:
         has_error_below = path in self._ancestors_of_errors
         return has_error_below or any(prefix in self._error_paths for prefix in _prefixes(path))
 
+    def as_written(self, path: KeyPath) -> KeyPath:
+        """Return a path as the file has it: with its misspelt keys, and before the loader moved a table."""
+        spelt = tuple(self.misspelling_by_path.get(path[: number + 1], part) for number, part in enumerate(path))
+        for prefix in _prefixes(path):
+            if prefix in self.written_by_path:
+                return (*self.written_by_path[prefix], *spelt[len(prefix) :])
+        return spelt
+
     def raise_if_any(self) -> None:
         """Raise BadInput with all errors in file order, if there are any."""
         if not self._errors:
@@ -70,7 +80,7 @@ class Diagnostics:
         raise BadInput(diagnostics)
 
     def _diagnostic_at_path(self, path: KeyPath, message: str, *, at_key: bool) -> Diagnostic:
-        path = self._as_written(path)
+        path = self.as_written(path)
         override = self._override_of(path)
         if override is not None:
             return diagnostic_without_line(f"--set {override}", message, path)
@@ -91,10 +101,6 @@ class Diagnostics:
             if span is not None:
                 return span
         return None
-
-    def _as_written(self, path: KeyPath) -> KeyPath:
-        """Return the path with the file's own spelling of misspelt keys."""
-        return tuple(self.misspelling_by_path.get(path[: number + 1], part) for number, part in enumerate(path))
 
     def _override_of(self, path: KeyPath) -> str | None:
         """Return the `--set` argument that is responsible for this path, or None if the file is.

@@ -5,6 +5,7 @@ those within a fault, are written inline.
 """
 
 from chaosctl.experiment.model import Experiment, Table, TableWithOptions
+from chaosctl.experiment.service import write_short_form
 from chaosctl.experiment.values import TomlTable, toml_assignments, toml_key
 
 MAX_HEADER_DEPTH = 2
@@ -23,7 +24,9 @@ def dump(experiment: Experiment) -> str:
         lines.append(f"# Digest of the Python files: {experiment.code.digest}")
     if experiment.system.has_services and not experiment.faults:
         lines.append("faults = []")  # Without the key, a service would get the default faults when loaded again.
-    lines += _table_lines(as_written(experiment), path=())
+    data = as_written(experiment)
+    write_short_form(data["system"])  # So that `--set` and `[swarm]` name the same keys as in the user's file.
+    lines += _table_lines(data, path=())
     return "\n".join(lines).lstrip("\n") + "\n"
 
 

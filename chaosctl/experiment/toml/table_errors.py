@@ -108,7 +108,8 @@ class TableErrorReporter:
         """Return a hint with a leading space: the table or fault to which a key belongs, or else the valid keys."""
         owners = self._tables_with_key(model, key)
         if path and _TOP_LEVEL in owners:
-            table = path_text(path) if isinstance(path[-1], int) else f"[{path_text(path)}]"
+            name = path_text(self.diagnostics.as_written(path))
+            table = name if isinstance(path[-1], int) else f"[{name}]"
             return f" It belongs to the top of the file, above the first [table], but is below {table}."
         # The best guess is an option of this table, then a similar key of this table, and then a key of another table.
         has_similar_key = nearest_name(key, valid_keys) is not None

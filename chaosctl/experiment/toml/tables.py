@@ -148,7 +148,7 @@ class TableBuilder:
             return value
 
         if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
-            name = _header_name(path)
+            name = self._header_name(path)
             self.diagnostics.add((*path, 0), f"must be one table, not a list. Write [{name}].", at_key=True)
             return self.build(model, value[0], (*path, 0))
         hint = ' such as { distribution = "constant", mean = "5ms" }' if model is Latency else ""
@@ -166,7 +166,7 @@ class TableBuilder:
 
     def _build_list(self, model: type[Table], value: object, path: KeyPath) -> list[object] | None:
         """Build a list of tables such as `[[faults]]`. A single table is reported, and counts as a list of one."""
-        name = _header_name(path)
+        name = self._header_name(path)
         if isinstance(value, dict):
             self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
             return [self.build(model, value, path)]
@@ -183,14 +183,13 @@ class TableBuilder:
                 tables.append(table)
         return tables
 
+    def _header_name(self, path: KeyPath) -> str:
+        """Return a table's name as in its TOML header, which has no list indexes."""
+        return ".".join(part for part in self.diagnostics.as_written(path) if isinstance(part, str))
+
 
 def _is_table(annotation: object) -> TypeGuard[type[Table]]:
     return isinstance(annotation, type) and issubclass(annotation, Table)
-
-
-def _header_name(path: KeyPath) -> str:
-    """Return a table's name as in its TOML header, which has no list indexes."""
-    return ".".join(part for part in path if isinstance(part, str))
 
 
 def _with_fallbacks(model: type[Table], values: TomlTable) -> Table:

@@ -13,7 +13,7 @@ caused it. An *outcome* is a set of effects that belong together: an order is ei
     refunded = ["payment", "refund"]
 """
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD, service_placeholders, services_for
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, services_for
 from chaosctl.experiment.model import QUERY_SOURCES, QueryTable
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
@@ -26,8 +26,7 @@ def check_application(scope: Scope) -> None:
     experiment = scope.experiment
     system = scope.experiment.system
     diagnostics = scope.diagnostics
-    has_invalid_services = any(diagnostics.has_error_at("system", key) for key in ("service", "services"))
-    if has_invalid_services or diagnostics.has_error_at("expect"):
+    if diagnostics.has_error_at("system", "services") or diagnostics.has_error_at("expect"):
         return
 
     if not experiment.expect.effects:
@@ -53,9 +52,9 @@ def _reject_keys_without_effects(scope: Scope) -> None:
     paths: list[KeyPath] = [("expect", key) for key in given_keys]
     if experiment.workload.kind == APPLICATION_WORKLOAD:
         paths.append(("workload", "kind"))
-    for name, service in system.all_services().items():
+    for name, service in system.services.items():
         retried_operations = [operation for operation, request in service.operations.items() if request.retries]
-        paths += [(*system.path_of(name), "operations", operation, "retries") for operation in retried_operations]
+        paths += [("system", "services", name, "operations", operation, "retries") for operation in retried_operations]
 
     for path in paths:
         scope.diagnostics.add(path, "needs [expect.effects].", at_key=True)
@@ -69,10 +68,10 @@ def _check_operations(scope: Scope, name: str) -> None:
     """
     system = scope.experiment.system
     diagnostics = scope.diagnostics
-    service = system.all_services()[name]
+    service = system.services[name]
     effects = scope.experiment.expect.effects.values()
     for operation, request in service.operations.items():
-        path = (*system.path_of(name), "operations", operation)
+        path = ("system", "services", name, "operations", operation)
         is_name_taken = system.operations()[operation] is not request  # Of two with one name, it keeps the last.
         if is_name_taken:
             diagnostics.add(path, "another service has an operation of this name. Rename one.", at_key=True)
@@ -126,7 +125,7 @@ def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
         return
 
     (source,) = query.sources()
-    candidates = services_for(query, scope.experiment.system)
+    candidates = services_for(query, scope.experiment.system, scope.catalogue.load_system)
     if not candidates:
         diagnostics.add((*path, source), "no service can answer this kind of query.", at_key=True)
     elif query.service is None and len(candidates) > 1 and source != "command":  # A command uses the first program.
@@ -138,6 +137,4 @@ def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
         diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
     if query.answer and query.get is None:
         diagnostics.add((*path, "answer"), "needs `get`.", at_key=True)
-    check_placeholders(
-        scope, query.command or query.get, service_placeholders(scope.experiment.system), (*path, source)
-    )
+    check_placeholders(scope, query.command or query.get, scope.service_placeholders(), (*path, source))

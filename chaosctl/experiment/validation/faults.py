@@ -15,7 +15,7 @@ Each kind of fault has keys of its own, and this package cannot import the kinds
 import re
 from collections.abc import Iterator
 
-from chaosctl.experiment.model import FaultTable, Match, Table, When, means_clients
+from chaosctl.experiment.model import POWER_CUT, FaultTable, Match, Table, When, means_clients
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.fault_order import check_order
@@ -24,9 +24,6 @@ from chaosctl.node.pattern import MESSAGE_BROKER
 
 MAX_OCCURRENCES = 10_000
 """Maximum number of repetitions of one fault in a run."""
-
-POWER_CUT = "lose-unsynced"
-"""The value of a crash's `disk` key that simulates a power cut."""
 
 POINT_SYNTAX = re.compile(
     r"(?:(?P<node>[^/]+)/)?"

@@ -17,9 +17,10 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.model import Experiment, SystemTable, is_client, means_clients
-from chaosctl.experiment.placement import find_serving_nodes
+from chaosctl.experiment.placement import find_serving_nodes, place_roles
 from chaosctl.experiment.selection import Selection
 from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -68,7 +69,7 @@ class Scope(msgspec.Struct, frozen=True):
     ) -> "Scope":
         system = experiment.system
         pattern = selection.pattern
-        system_class = find_system(system.service.kind if system.service else None, catalogue)
+        system_class = find_system(system.tested_server and system.tested_server.kind, catalogue)
         return cls(
             experiment=experiment,
             catalogue=catalogue,
@@ -86,6 +87,16 @@ class Scope(msgspec.Struct, frozen=True):
     def lacks_roles(self) -> bool:
         """Whether the system is known to have no roles, like the user's own nodes."""
         return self.roles == ()
+
+    def service_placeholders(self) -> tuple[str, ...]:
+        """Return the placeholders for the addresses of named services, such as "db:5432"."""
+        system = self.experiment.system
+        addresses = []
+        for name in system.replicas() if system.has_named_services else ():
+            service = system.services[name]
+            if not service.kind or find_system(service.kind, self.catalogue):
+                addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
+        return tuple(addresses)
 
     def servers(self) -> tuple[str, ...]:
         """Return the names of the pattern's external database servers and message broker."""
@@ -219,10 +230,10 @@ class Scope(msgspec.Struct, frozen=True):
             return
         is_users_system = self.pattern is None and self.roles is not None  # And not merely an unknown pattern.
         if is_users_system:
-            service = self.experiment.system.service
+            system = self.experiment.system
             advice = 'Name a node, or "random".'
-            if service is not None:
-                advice += " Or add `term_led`." if service.kind else " Or add a `leader` request to [system.service]."
+            if system.services:
+                advice += " Or add `term_led`." if system.tested_server else " Or add a `leader` request."
             self.diagnostics.add(path, f'chaosctl does not know the "{word}" of your own nodes. {advice}')
         elif self.pattern is not None and self.pattern.leader_event is None:
             self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
@@ -249,7 +260,7 @@ class Scope(msgspec.Struct, frozen=True):
 
 
 def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
-    """Return the `System` subclass for `system.service.kind`, or None if there is none."""
+    """Return the `System` subclass for a service's `kind`, or None if there is none."""
     exists = Path(kind).is_file() if is_user_file(kind) else kind in catalogue.systems
     return catalogue.load_system(kind) if exists else None
 
@@ -272,9 +283,7 @@ def _role_names(pattern: Pattern | None, experiment: Experiment) -> tuple[str, .
     """Return the roles of a pattern or the services of an application, if any. None if the system is invalid."""
     if pattern is not None:
         return tuple(pattern.roles)
-    if experiment.is_application:
-        return tuple(experiment.system.replicas())
-    return () if experiment.system.is_external else None
+    return tuple(place_roles(experiment, None)) if experiment.system.is_external else None
 
 
 def _message_types(pattern: Pattern | None, system: SystemTable) -> tuple[str, ...] | None:

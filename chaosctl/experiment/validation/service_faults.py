@@ -6,7 +6,7 @@ If the file names the `endpoints` of nodes that already run, only a fault of the
 """
 
 from chaosctl.experiment.model import FaultTable, Match
-from chaosctl.experiment.service import affects_clients, packet_settings
+from chaosctl.experiment.service import affects_clients, packet_settings, transport_of
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.fault_order import has_end
 from chaosctl.experiment.validation.scope import Scope
@@ -18,6 +18,7 @@ _NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoi
 def check_service_faults(scope: Scope) -> None:
     """Check `[network]` and `[[faults]]` of a file that has a service."""
     _check_packet_settings(scope)
+    _check_labels(scope)
     _check_client_links(scope)
     for number, fault in enumerate(scope.experiment.faults):
         _check_fault(scope, fault, ("faults", number))
@@ -43,16 +44,35 @@ def check_stepwise(scope: Scope) -> None:
 
 def _check_packet_settings(scope: Scope) -> None:
     """Report settings such as `loss` if chaosctl does not carry the packets between the nodes."""
-    service = scope.experiment.system.service
-    for path in packet_settings(scope.experiment):
-        is_fault = path[0] == "faults"
-        if service is None:
-            problem = "cannot affect the TCP streams between services. Use a reset with `probability`."
-            scope.diagnostics.add(path, problem)
-        elif service.endpoints and not is_fault:  # `_check_fault` has better advice for faults.
-            scope.diagnostics.add(path, _NEEDS_START, at_key=True)
-        elif service.network == "streams":
-            scope.diagnostics.add(path, 'needs network = "packets" in [system.service].', at_key=True)
+    experiment = scope.experiment
+    for path in packet_settings(experiment):
+        if _has_endpoints(scope):
+            if path[0] != "faults":  # `_check_fault` has better advice for faults.
+                scope.diagnostics.add(path, _NEEDS_START, at_key=True)
+        elif transport_of(experiment) == "streams":
+            problem = 'needs network = "packets" in a service. Use a reset with `probability` for TCP streams.'
+            scope.diagnostics.add(path, problem, at_key=True)
+
+
+def _has_endpoints(scope: Scope) -> bool:
+    return any(service.endpoints for service in scope.experiment.system.services.values())
+
+
+def _check_labels(scope: Scope) -> None:
+    """Report what needs the labels of messages between services, if these travel as packets."""
+    experiment = scope.experiment
+    services = experiment.system.services
+    if len(services) == 1 or transport_of(experiment) != "packets":
+        return
+    problem = 'needs labels, which messages have only with network = "streams".'
+    if experiment.has_trials:
+        name = next(name for name, service in services.items() if service.network)
+        scope.diagnostics.add(("system", "services", name, "network"), f"following one request {problem}")
+        return
+    for number, fault in enumerate(experiment.faults):
+        for selector in (fault, fault.when, getattr(fault, "match", None)):
+            if getattr(selector, "message", None) not in (None, *(scope.messages or ())):
+                scope.diagnostics.add(("faults", number), problem, at_key=True)
 
 
 def _check_client_links(scope: Scope) -> None:
@@ -68,8 +88,7 @@ def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     Between the nodes of a single service, chaosctl sees only streams or packets. So a fault that names a message type
     can only mean the requests of clients. In an application, chaosctl also sees the messages between the services.
     """
-    service = scope.experiment.system.service
-    if service and service.endpoints and fault.kind != "command":
+    if _has_endpoints(scope) and fault.kind != "command":
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
 

@@ -1,4 +1,4 @@
-"""Semantic checks of the service in `[system.service]`, or of the named ones in `[system.services]`.
+"""Semantic checks of the tables in `[system.services]`.
 
 One of three keys defines a service, and decides which other keys it may have:
 
@@ -7,17 +7,18 @@ One of three keys defines a service, and decides which other keys it may have:
     endpoints = ["http://10.0.0.1:8080"]      # The user's program, which already runs.
 
 Clients send a program's `operations`. Either their names fit a standard workload, as `read` and `write` do, or
-`[expect.effects]` says what each one must cause. service_fault_validation.py checks the faults of a service.
+`[expect.effects]` says what each one must cause. service_faults.py checks the faults of a service.
 """
 
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD, SERVER_PORTS, service_placeholders
+from chaosctl.experiment.application import APPLICATION_WORKLOAD
+from chaosctl.experiment.catalogue import SystemClass
 from chaosctl.experiment.model import ServiceTable, is_client
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.experiment.service import INTERFACES
+from chaosctl.experiment.service import INTERFACES, transport_of
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import check_options
@@ -25,8 +26,6 @@ from chaosctl.experiment.validation.requests import check_placeholders, check_re
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope, find_system
 from chaosctl.experiment.validation.service_faults import check_service_faults, check_stepwise
 from chaosctl.support.masking import expand, references
-
-SINGLE_SERVICE_PATH: KeyPath = ("system", "service")
 
 START_KEYS = ("start", "folder", "ready", "environment")
 """The keys that say how chaosctl starts a node."""
@@ -43,21 +42,23 @@ def check_service(scope: Scope) -> None:
     _check_promises(scope)
     check_stepwise(scope)
     system = scope.experiment.system
-    if system.environment and not any(service.start for service in system.all_services().values()):
+    if system.environment and not any(service.start for service in system.services.values()):
         scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
     if not system.has_services:
         return
-    if system.services and scope.diagnostics.has_error_at("system", "services"):
+    if len(system.services) > 1 and scope.diagnostics.has_error_at("system", "services"):
         return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
 
+    check_placeholders(scope, system.environment, scope.service_placeholders(), ("system", "environment"))
     for name, service in system.services.items():
-        _check_named_service(scope, name, service)
-    if system.service is not None:
-        _check_single_service(scope, system.service)
-    if system.service is not None and system.service.kind is not None:
-        _check_known_system(scope, system.service, system.service.kind)
-    else:
-        _check_programs(scope)
+        path = ("system", "services", name)
+        _check_name(scope, name, path)
+        _check_fits_other_services(scope, service, path)
+        if service.kind is None:
+            _check_program(scope, service, path)
+        else:
+            _check_server(scope, name, service.kind)
+    _check_client_facing_services(scope)
     check_service_faults(scope)
 
 
@@ -79,13 +80,7 @@ def _check_promises(scope: Scope) -> None:
             scope.diagnostics.add(path, problem + advice)
 
 
-# What differs between `[system.service]` and `[system.services]`
-
-WHOLE_SYSTEM_KEYS = ("endpoints", "options", "network", "capture")
-"""The keys that concern a whole system, and so cannot differ between its services."""
-
-SERVER_KEYS = ("kind", "start_timeout")
-"""The only keys of a database or broker beside other services."""
+# Any service
 
 ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
 """The only keys of a program that runs once, such as a migration."""
@@ -94,33 +89,49 @@ RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS,
 """A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
 
 
-def _check_single_service(scope: Scope, service: ServiceTable) -> None:
-    _reject_keys(scope, service, ("once", "stub"), SINGLE_SERVICE_PATH, "needs other services, in [system.services].")
-    if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
-        scope.diagnostics.add((*SINGLE_SERVICE_PATH, "replicas"), "differs from `system.nodes`. Remove one of them.")
-    if service.kind is None:
-        _reject_keys(scope, service, ("options",), SINGLE_SERVICE_PATH, "needs `kind`, the system that has them.")
-
-
-def _check_named_service(scope: Scope, name: str, service: ServiceTable) -> None:
-    diagnostics = scope.diagnostics
-    path = ("system", "services", name)
+def _check_name(scope: Scope, name: str, path: KeyPath) -> None:
     if name in RESERVED_SERVICE_NAMES or is_client(name):
-        diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
+        scope.diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
     elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
-        diagnostics.add(path, 'is not a valid name. Use letters, digits and "_", such as "mail_worker".', at_key=True)
+        problem = 'is not a valid name. Use letters, digits and "_", such as "mail_worker".'
+        scope.diagnostics.add(path, problem, at_key=True)
 
-    if service.kind is not None and service.kind not in SERVER_PORTS:
-        diagnostics.add((*path, "kind"), unknown_name_text("server", service.kind, tuple(SERVER_PORTS)))
-    if service.kind or service.once:
-        defining_key = "kind" if service.kind else "once"
-        allowed_keys = SERVER_KEYS if service.kind else ONCE_KEYS
-        other_keys = [key for key in ServiceTable.model_fields if key not in allowed_keys]
-        _reject_keys(scope, service, other_keys, path, f"cannot stand beside `{defining_key}`.")
-    else:
-        _reject_keys(
-            scope, service, WHOLE_SYSTEM_KEYS, path, "is only for a system of one service, in [system.service]."
-        )
+
+def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Check the keys that need other services, exclude them, or must agree with them."""
+    experiment = scope.experiment
+    if len(experiment.system.services) == 1:
+        _reject_keys(scope, service, ("once", "stub"), path, "needs other services, in [system.services].")
+        if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
+            scope.diagnostics.add((*path, "replicas"), "differs from `system.nodes`. Remove one of them.")
+        return
+
+    _reject_keys(scope, service, ("endpoints",), path, "cannot stand beside services that chaosctl starts.")
+    if service.once:
+        other_keys = [key for key in ServiceTable.model_fields if key not in ONCE_KEYS]
+        _reject_keys(scope, service, other_keys, path, "cannot stand beside `once`.")
+    elif service.network not in (None, transport := transport_of(experiment)):
+        scope.diagnostics.add((*path, "network"), f'is "{transport}" for another service, and all share one network.')
+
+
+def _check_client_facing_services(scope: Scope) -> None:
+    """Check that clients have a service to talk to, and that it supports their workload."""
+    system = scope.experiment.system
+    if not system.client_facing_services():
+        example = 'operations.order = { post = "/orders/{id}" }'
+        problem = f"no service has operations. Add one, such as {example}."
+        scope.diagnostics.add(("system", "services"), problem, at_key=True)
+    for name in system.client_facing_services():
+        service = system.services[name]
+        path = ("system", "services", name)
+        if server_class := find_system(service.kind, scope.catalogue):
+            _check_supported_workloads(scope, server_class, (*path, "kind"))
+        elif not any(scope.diagnostics.has_error_at(*path, key) for key in ("kind", "operations")):
+            _check_workload(scope, service, (*path, "operations"))
+
+
+def _node_count_path(scope: Scope, service_path: KeyPath) -> KeyPath:
+    return (*service_path, "replicas") if scope.experiment.system.has_named_services else ("system", "nodes")
 
 
 def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path: KeyPath, problem: str) -> None:
@@ -130,37 +141,44 @@ def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path:
             scope.diagnostics.add((*path, key), problem, at_key=True)
 
 
-# A single service with a `kind`
+# Servers, with a `kind`
 
 
-def _check_known_system(scope: Scope, service: ServiceTable, kind: str) -> None:
-    """Check that `kind` names a system, and that this supports the network, nodes, options and workload."""
+def _check_server(scope: Scope, name: str, kind: str) -> None:
+    """Check that `kind` names a server, and that this supports the network, nodes and options."""
     diagnostics = scope.diagnostics
-    system_class = find_system(kind, scope.catalogue)
-    if system_class is None:
-        problem = unknown_name_text("system", kind, scope.catalogue.systems)
-        diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), problem)
+    system = scope.experiment.system
+    service = system.services[name]
+    path = ("system", "services", name)
+    server_class = find_system(kind, scope.catalogue)
+    if server_class is None:
+        diagnostics.add((*path, "kind"), unknown_name_text("system", kind, scope.catalogue.systems))
         return
 
     problem = "cannot stand beside `kind`, which already describes the system."
-    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS), SINGLE_SERVICE_PATH, problem)
+    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS, "member", "stub"), path, problem)
+    check_options(server_class.Options, service.options, (*path, "options"), diagnostics)
 
-    # If the system's class names a network, the system works with no other.
-    network = system_class.defaults.get("network", service.network)
-    if service.network != network:
-        diagnostics.add((*SINGLE_SERVICE_PATH, "network"), f'must be "{network}" for this system.')
-    if not system_class.is_cluster and scope.experiment.system.nodes != 1:
-        diagnostics.add(("system", "nodes"), f"must be 1: nodes of {kind} would not know each other.")
-    check_options(system_class.Options, service.options, (*SINGLE_SERVICE_PATH, "options"), diagnostics)
-    _check_supported_workloads(scope, system_class.__name__, system_class.workloads)
+    is_one_node = len(system.replicas().get(name, [name])) == 1
+    if not server_class.is_cluster and not is_one_node:
+        diagnostics.add(_node_count_path(scope, path), f"must be 1: nodes of {kind} would not know each other.")
+    # If the class names a network, its cluster works with no other.
+    network = server_class.defaults.get("network", service.network)
+    if service.network != network and (system.tested_server or not is_one_node):
+        diagnostics.add((*path, "network"), f'must be "{network}" for this system.')
 
 
-def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[str, ...]) -> None:
-    """Check that the workloads of a system's class exist, and include that of the experiment."""
+def _check_supported_workloads(scope: Scope, server_class: SystemClass, path: KeyPath) -> None:
+    """Check that the workloads of a server's class exist, and include that of the experiment."""
     workload = scope.experiment.workload.kind
-    if invalid := [name for name in supported if name not in INTERFACES]:
+    supported = server_class.workloads
+    if len(scope.experiment.system.services) > 1:
+        return  # It faces clients only through its `operations`, which are already an error.
+    if not supported:
+        scope.diagnostics.add(path, f"{server_class.__name__} has no `workloads`, so it can only serve your programs.")
+    elif invalid := [name for name in supported if name not in INTERFACES]:
         problem = unknown_name_text("workload", invalid[0], tuple(INTERFACES))
-        scope.diagnostics.add((*SINGLE_SERVICE_PATH, "kind"), f"{class_name}.workloads: {problem}")
+        scope.diagnostics.add(path, f"{server_class.__name__}.workloads: {problem}")
     elif workload is not None and workload not in supported:
         problem = f'this system cannot have the workload "{workload}". Valid: {join_names(supported)}.'
         scope.diagnostics.add(("workload", "kind"), problem)
@@ -174,27 +192,10 @@ MEMBER_PLACEHOLDERS = ("address", "name", "number")
 ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
 
 
-def _check_programs(scope: Scope) -> None:
-    """Check each service that is the user's program, and the operations of those that clients use."""
-    system = scope.experiment.system
-    check_placeholders(scope, system.environment, service_placeholders(system), ("system", "environment"))
-    for name, service in system.all_services().items():
-        if service.kind is None:
-            _check_program(scope, service, system.path_of(name))
-
-    if not system.client_facing_services():
-        example = 'operations.order = { post = "/orders/{id}" }'
-        problem = f"no service has operations. Add one, such as {example}."
-        scope.diagnostics.add(("system", "services"), problem, at_key=True)
-    for name in system.client_facing_services():
-        path = (*system.path_of(name), "operations")
-        if not scope.diagnostics.has_error_at(*path):
-            _check_workload(scope, system.all_services()[name], path)
-
-
 def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    _reject_keys(scope, service, ("options",), path, "needs `kind`, the system that has them.")
     for key in START_KEYS:
-        check_placeholders(scope, getattr(service, key), service_placeholders(scope.experiment.system), (*path, key))
+        check_placeholders(scope, getattr(service, key), scope.service_placeholders(), (*path, key))
     check_ready(scope, service.ready, (*path, "ready"))
     _check_headers(scope, service, (*path, "headers"))
     _check_login_leader_and_setup(scope, service, path)
@@ -203,7 +204,7 @@ def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
         if service.endpoints is None:
             _require_start(scope, service, path)
         else:
-            _check_endpoints(scope, service, service.endpoints)
+            _check_endpoints(scope, service, service.endpoints, path)
 
 
 def _check_headers(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
@@ -241,7 +242,7 @@ def _check_member_template(scope: Scope, template: str, path: KeyPath) -> None:
 def _require_start(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Require the keys with which chaosctl starts a program and finds out that it is ready."""
     if service.start is None:
-        if path == SINGLE_SERVICE_PATH:
+        if len(scope.experiment.system.services) == 1:
             alternative = "`endpoints` of a running service"
         else:
             alternative = '`kind` of a server, such as "postgresql"'
@@ -251,19 +252,19 @@ def _require_start(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
         scope.diagnostics.add((*path, "ready"), problem, at_key=True)
 
 
-def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str]) -> None:
+def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str], path: KeyPath) -> None:
     """Require one valid endpoint per node, and no key that is about starting nodes."""
     if conflicting := [key for key in (*START_KEYS, "setup", "network") if getattr(service, key)]:
         problem = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
-        scope.diagnostics.add((*SINGLE_SERVICE_PATH, conflicting[0]), problem, at_key=True)
+        scope.diagnostics.add((*path, conflicting[0]), problem, at_key=True)
     for number, endpoint in enumerate(endpoints):
         address = expand(endpoint)
         has_unset_variable = bool(references(address))  # Only `chaosctl run` needs the environment.
         if not has_unset_variable and not ENDPOINT_SYNTAX.fullmatch(address):
             problem = 'must be an address without a path, such as "http://10.0.0.1:8080".'
-            scope.diagnostics.add((*SINGLE_SERVICE_PATH, "endpoints", number), problem)
+            scope.diagnostics.add((*path, "endpoints", number), problem)
     if scope.nodes is not None and len(scope.nodes) != len(endpoints):
-        scope.diagnostics.add(("system", "nodes"), f"must be {len(endpoints)}, one for each endpoint.")
+        scope.diagnostics.add(_node_count_path(scope, path), f"must be {len(endpoints)}, one for each endpoint.")
 
 
 # The operations of a program, and the workload that sends them
@@ -325,5 +326,5 @@ def _argument_placeholders(scope: Scope, operation: str) -> tuple[str, ...]:
 
 def _shared_placeholders(scope: Scope, service: ServiceTable) -> tuple[str, ...]:
     """Return the placeholders that every request after the login may have."""
-    addresses = service_placeholders(scope.experiment.system)
+    addresses = scope.service_placeholders()
     return ("token", *addresses) if service.login else addresses

@@ -119,11 +119,11 @@ def check_expect(scope: Scope) -> None:
 
 
 def _check_system_choice(scope: Scope) -> None:
-    """Require exactly one of `pattern`, `command`, `service` and `services`."""
+    """Require exactly one of `pattern`, `command` and `services`."""
     system = scope.experiment.system
     diagnostics = scope.diagnostics
     patterns = scope.catalogue.patterns
-    given_keys = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
+    given_keys = [key for key in ("pattern", "command") if getattr(system, key) is not None]
     if system.services:
         given_keys.append("services")
 

@@ -81,7 +81,7 @@ class Application:
         """Try each query and operation without faults. Raises RunError, so that a wrong file never gets a verdict."""
         await self.queries.ignore_existing_ids()
         system = self.plan.experiment.system
-        for name, service in system.all_services().items():
+        for name, service in system.services.items():
             for operation in service.operations:
                 file_key = ".".join((*system.path_of(name), "operations", operation))
                 await self._succeed_once(operation, file_key)

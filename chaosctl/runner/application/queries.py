@@ -19,7 +19,8 @@ from chaosctl.experiment.model import QueryTable
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
-from chaosctl.services.adapter.query import MAX_QUERY_S, QueryRequest, QueryResult
+from chaosctl.services.servers.queries import MAX_QUERY_S, QueryRequest, QueryResult, query_of
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import to_ns
 
@@ -69,15 +70,14 @@ class Queries:
 
     async def _run_query(self, query: QueryTable) -> QueryResult:
         """Have the first listening replica of the query's service run it, and wait for the file with the result."""
-        service = query.service or services_for(query, self._plan.experiment.system)[0]
+        service = query.service or services_for(query, self._plan.experiment.system, load_system)[0]
         listening = [node for node in self._plan.subject.placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")
 
         node = listening[0]
         file = self._members.data_directory(node).with_name(f"query-{next(self._file_numbers)}.json")
-        (source,) = query.sources().values()
-        self._members.send_control(node, QueryRequest(source, query.answer, str(file)))
+        self._members.send_control(node, QueryRequest(query_of(query), str(file)))
         await self._clock.wait_while(
             lambda: not file.exists() and self._members.is_listening(node), timeout_ns=to_ns(MAX_QUERY_S)
         )

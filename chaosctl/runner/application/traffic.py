@@ -42,9 +42,7 @@ class Traffic:
         self.observers: list[Callable[[LabelledMessage], None]] = []
         self.journal = journal
         self.new_message_id = new_message_id
-        self._server_kind_of_node: dict[str, str | None] = {}  # None for a program of the user.
-        for service, nodes in system.replicas().items():
-            self._server_kind_of_node |= dict.fromkeys(nodes, system.servers().get(service))
+        self._server_kind_of_node = system.servers()
         self._followed_ids = FollowedIds()
         self._first_sent_ns: dict[str, int] = {}  # By request ID.
         self._request_ids: dict[tuple[str, int | None], frozenset[str]] = {}  # By client and msg_id.
@@ -53,12 +51,12 @@ class Traffic:
 
     def open(self, clients: Sequence[str], server: str) -> "Connection":
         """Return the labeller for a new connection. `clients` are the nodes that may have opened it, usually one."""
-        decoder = Decoder(self._server_kind_of_node[server], self._followed_ids)
+        decoder = Decoder(self._server_kind_of_node.get(server), self._followed_ids)
         return Connection(self, decoder, next(self._connection_numbers), clients, server)
 
     def saw_bypass(self, node: str, address: str) -> None:
         """Record that one of the user's programs has a connection that does not pass through the proxy."""
-        if self._server_kind_of_node[node] is None:  # Servers have helper processes, such as RabbitMQ's epmd.
+        if node not in self._server_kind_of_node:  # Servers have helper processes, such as RabbitMQ's epmd.
             self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
 
     def saw_client_message(self, sent: MessageInTransit, raw_body: msgspec.Raw) -> None:

@@ -24,11 +24,10 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import Launch, Runtime
-from chaosctl.services.backends.launch import create_server, is_serving
-from chaosctl.services.backends.redis_server import DURABILITY_PROMISES
+from chaosctl.services.backends.launch import BackendServer
 from chaosctl.services.linux import small_disk
 from chaosctl.services.linux.users import copy_with_owners
-from chaosctl.services.servers.system import System
+from chaosctl.services.servers.redis import DURABILITY_PROMISES
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -49,7 +48,7 @@ class ServerState(msgspec.Struct):
     node: str
     """The node that uses the database, or the runner for the message broker."""
     kind: Backend | Literal["redis"]
-    server: System
+    server: BackendServer
     folder: Path
     address: str
     incarnation: int = -1
@@ -76,7 +75,7 @@ def create_servers(
         data = root / name / "data"
         # An abstract Unix socket. The colon makes it look like a Windows path, so psycopg tries no DNS lookup.
         address = f"@:chaosctl-{secrets.token_hex(6)}-{name}"
-        database = create_server(kind, data, address)
+        database = BackendServer(kind, data, address)
         states.append(
             ServerState(
                 name,
@@ -90,7 +89,7 @@ def create_servers(
         )
     if broker_sync is not None:
         data = root / MESSAGE_BROKER / "data"
-        redis = create_server("redis", data, str(data), sync=broker_sync)
+        redis = BackendServer("redis", data, str(data), {"sync": broker_sync})
         states.append(ServerState(MESSAGE_BROKER, RUNNER, "redis", server=redis, folder=data, address=str(data)))
     return states
 
@@ -201,8 +200,8 @@ class Servers:
         state.is_running = True
         state.started_ns = self._runtime.now_ns()
         settings = Settings(directory=str(state.folder))
-        (command,) = state.server.start()
-        promise = DURABILITY_PROMISES[state.server.options.sync] if name == MESSAGE_BROKER else ""
+        command = state.server.command()
+        promise = DURABILITY_PROMISES[state.server.options["sync"]] if name == MESSAGE_BROKER else ""
         self._journal.event(
             ServerStarted, node=state.node, server=name, incarnation=state.incarnation, kind=state.kind, promise=promise
         )
@@ -210,7 +209,7 @@ class Servers:
 
     async def _wait_until_ready(self, name: str) -> None:
         state = self._servers[name]
-        while not await trio.to_thread.run_sync(is_serving, state.server):
+        while not await trio.to_thread.run_sync(state.server.is_serving):
             if not state.is_running:
                 raise RunError(f"{name} exited before it was ready. See {state.folder.parent / 'stderr.log'}")
             await trio.sleep(POLL_S)
@@ -220,4 +219,4 @@ def _create_data(state: ServerState, template: Path | None) -> None:
     """Create a server's data directory. Copying an unused `template` is faster than initializing it. Blocks."""
     if template is not None:
         copy_with_owners(template, state.folder)
-    state.server.start()  # This only prepares the folder and returns the command. It starts no process.
+    state.server.command()  # This only prepares the folder and returns the command. It starts no process.

@@ -26,11 +26,10 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
 from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
-from chaosctl.experiment.application import application_plan
-from chaosctl.experiment.default_plan import DefaultPlan, default_plan
-from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.default_plan import DefaultPlan
+from chaosctl.experiment.model import POWER_CUT, FaultTable
+from chaosctl.experiment.service_defaults import default_plan_for
 from chaosctl.experiment.toml.dump import as_written
-from chaosctl.experiment.validation.faults import POWER_CUT
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
@@ -136,12 +135,8 @@ class Steps(msgspec.Struct):
     def _default_plan(self) -> DefaultPlan:
         """Return the faults that this experiment would get if its file listed none."""
         experiment = self.plan.experiment
-        timeout_s = experiment.workload.timeout
-        if experiment.system.services:
-            return application_plan(
-                as_written(experiment.system), timeout_s, experiment.expect.promises, experiment.duration
-            )
-        return default_plan(self.plan.subject.nodes, timeout_s, experiment.expect.promises, experiment.duration)
+        system = as_written(experiment.system)
+        return default_plan_for(system, experiment.workload.timeout, experiment.expect.promises, experiment.duration)
 
     async def _run_step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""

@@ -77,7 +77,7 @@ class TrialRecovery:
 
         If it did not, it gets the full timeout too, and `is_broken` says whether it failed even then.
         """
-        services = self.plan.experiment.system.all_services()
+        services = self.plan.experiment.system.services
         programs = [name for name in self.plan.subject.placement if not (services[name].kind or services[name].stub)]
         # Workers, which have no `ready` test, come last. They resume their work at once, and a service that is still
         # down would be a new fault for that work.

@@ -271,7 +271,7 @@ class Trials:
         absence of such a message only if every sample of this operation had one.
         """
         (replicas,) = (nodes for nodes in self.plan.subject.placement.values() if request.node in nodes)
-        services = self.plan.experiment.system.all_services()
+        services = self.plan.experiment.system.services
 
         def passes_on(message: LabelledMessage) -> bool:
             if message.source not in replicas or message.is_answer or message.faults:

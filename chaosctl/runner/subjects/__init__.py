@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 SUBJECTS: dict[str, str] = {
     "pattern": "chaosctl.runner.subjects.pattern:PatternSubject",
     "command": "chaosctl.runner.subjects.program:ProgramSubject",
-    "service": "chaosctl.runner.subjects.services:ServicesSubject",
     "services": "chaosctl.runner.subjects.services:ServicesSubject",
 }
 """For each key of `[system]` that names a subject, its class as "module:Class". A run imports only its own."""

@@ -27,7 +27,6 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
     only now, so this also writes the instructions for each node's *adapter*, the process that starts the service.
     """
     system = plan.experiment.system
-    service = system.service
     if not system.has_services:
         yield None
         return
@@ -37,10 +36,7 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
 
     ports = port_numbers(system)
     if transport_of(plan.experiment) == "packets":
-        capture = str((folder.path / "packets.pcapng").absolute()) if service and service.capture else ""
-        carrier: TcpProxy | PacketNetwork = PacketNetwork(
-            plan.subject.nodes, ports, plan.experiment.network, plan.seed, capture
-        )
+        carrier: TcpProxy | PacketNetwork = PacketNetwork(plan.subject.nodes, ports, plan.experiment.network, plan.seed)
     else:
         # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
         assert isinstance(plan.subject, ServicesSubject)

@@ -18,8 +18,8 @@ from chaosctl.runner.cluster.servers import ServerState, create_servers
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.subject import Subject, TimeLimit
 from chaosctl.runner.workloads.workload import Workload
-from chaosctl.services.backends.launch import load_server
 from chaosctl.services.linux.small_disk import enter_mount_namespace
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import MissingRequirement
 from chaosctl.support.units import to_ns
 from chaosctl.support.user_code import is_user_file
@@ -100,7 +100,7 @@ class PatternSubject(Subject):
     def check_machine(self) -> None:
         not_run = f"{self.experiment.name}: unknown, not run"
         for kind in self.server_kinds:
-            if install_command := load_server(kind).install_command():
+            if install_command := load_system(kind).install_command():
                 raise MissingRequirement(f"{not_run}: {kind} is not installed. Run: {install_command}")
         # A disk that a fault can fill is a file system of its own, which must be mounted.
         if self._servers_with_disk_faults() and (why_not := enter_mount_namespace()):

@@ -59,7 +59,7 @@ class Preflight:
         finish_operations: Callable[[], Awaitable[None]],
     ) -> None:
         name = system.client_facing_services()[0]  # All of them have the operations of the same workload.
-        self._service = system.all_services()[name]
+        self._service = system.services[name]
         self._table_path = ".".join(system.path_of(name))
         self._workload = workload
         self._clients = clients
@@ -233,7 +233,7 @@ class Preflight:
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
             # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
             error = row.error[1]
-            raise RunError(f"system.service.kind: {as_sentence(error)}" if self._service.kind else error)
+            raise RunError(f"{self._table_path}.kind: {as_sentence(error)}" if self._service.kind else error)
         return row
 
     def _with_expectation(self, invocation: Invocation, after: str) -> Invocation:

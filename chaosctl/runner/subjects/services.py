@@ -5,8 +5,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.recording import RunInfo
-from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.validation.faults import POWER_CUT
+from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.runner.subjects.subject import Subject, TimeLimit
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.runner.workloads.workload import Workload
@@ -20,8 +19,9 @@ class ServicesSubject(Subject):
     def __init__(self, experiment: Experiment) -> None:
         super().__init__(experiment)
         system = experiment.system
-        self.system_class = load_system(system.service.kind) if system.service and system.service.kind else None
-        """The class that `service.kind` names, if any."""
+        server = system.tested_server
+        self.system_class = load_system(server.kind) if server and server.kind else None
+        """The class of the server that is tested, if any."""
         if self.system_class.has_leader() if self.system_class else system.has_leader_request:
             self.leader_events = LEADER_EVENTS
 
@@ -30,7 +30,7 @@ class ServicesSubject(Subject):
     def make_workload(self, workload_class: type[Workload]) -> Workload:
         workload = super().make_workload(workload_class)
         if isinstance(workload, ApplicationWorkload):
-            workload.declare(self.experiment.system.all_services())
+            workload.declare(self.experiment.system.services)
         return workload
 
     def _with_own_checks(self, names: list[str]) -> list[str]:
@@ -46,7 +46,7 @@ class ServicesSubject(Subject):
         return [TimeLimit(self.system_class.failure_timeout_s, "")] if self.system_class else super().node_timeouts()
 
     def why_not_simulated(self, file: Path) -> str:
-        if self.experiment.system.services:
+        if self.experiment.system.has_named_programs:
             return (
                 "system.services: an application cannot be simulated. "
                 f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(file)}"

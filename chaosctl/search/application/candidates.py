@@ -129,7 +129,7 @@ def _delay_s(site: Site, program: str, plan: Plan) -> float:
     A background worker with several replicas gets a long delay. While one replica waits, its lease on a job may expire,
     and another replica may take the same job. The delay is `plan.settle_s`, the time that a run allows for late work.
     """
-    serves_clients = bool(plan.experiment.system.all_services()[program].operations)
+    serves_clients = bool(plan.experiment.system.services[program].operations)
     is_replicated_worker = len(plan.subject.placement[program]) > 1 and not serves_clients
     if is_replicated_worker and site.message.source == program:
         return max(plan.settle_s, MIN_DELAY_S)
@@ -138,9 +138,9 @@ def _delay_s(site: Site, program: str, plan: Plan) -> float:
 
 def _is_program(service: str, plan: Plan) -> bool:
     """Return whether a service runs the user's code. Databases and brokers have a `kind`, such as "postgresql"."""
-    return service != CLIENTS_NAME and not plan.experiment.system.all_services()[service].kind
+    return service != CLIENTS_NAME and not plan.experiment.system.services[service].kind
 
 
 def _is_stub(service: str, plan: Plan) -> bool:
     """Return whether a program only stands in for an outside API, and so is not under test."""
-    return plan.experiment.system.all_services()[service].stub
+    return plan.experiment.system.services[service].stub

@@ -32,7 +32,6 @@ from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.services.adapter.cpu_pinning import PinningUnderLoad
 from chaosctl.services.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.services.adapter.output import JsonObject, Output
-from chaosctl.services.adapter.query import QueryRequest
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.tcp_sockets import has_listener
@@ -41,6 +40,7 @@ from chaosctl.services.linux.namespaces import enter_namespaces
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.power_cut import can_lose_power, restore_power, sync_disk
 from chaosctl.services.linux.programs import python_command
+from chaosctl.services.servers.queries import QueryRequest
 from chaosctl.services.servers.system import Indeterminate, Refused
 from chaosctl.support.errors import SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask

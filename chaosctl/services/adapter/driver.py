@@ -1,8 +1,7 @@
 """Calls the methods of a `System` for one node: it keeps the clients, and decides what each exception means.
 
-A `System` is the class that knows how to start and use a service such as etcd. It is built in, or the user writes it in
-a Python file, the *description*. Each node has an *adapter* process, which reads its `Instructions` and makes all calls
-through a `SystemDriver`.
+A `System` is built in, or the user writes it in a Python file, the *description*. The adapter of each node reads its
+`Instructions`, and makes all calls through a `SystemDriver`.
 
 A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails. A
 *probe* is a call outside the workload: the setup, a query, or the question whether the node is ready or leads.
@@ -28,18 +27,14 @@ import msgspec
 from chaosctl.experiment.placeholders import as_literal
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.adapter.query import QueryRequest, QueryResult
 from chaosctl.services.linux.programs import find_program
+from chaosctl.services.servers.queries import QueryRequest, QueryResult
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused, ServerNode, System, load_system
 from chaosctl.support.masking import expand, mask
-from chaosctl.support.registry import load
 from chaosctl.support.user_code import is_user_file
 
 INSTRUCTIONS_FILE = "service.json"
 """The instructions for a node's adapter, beside the node's data folder."""
-
-HTTP_SERVICE_CLASS = "chaosctl.services.adapter.http.service:HttpService"
-"""The system without a `kind`. It is loaded by name, so that other systems need not import an HTTP library."""
 
 PROGRAMMING_ERRORS = (NameError, ImportError, NotImplementedError, SyntaxError)
 """Exceptions that no fault causes."""
@@ -62,13 +57,39 @@ Method = Callable[..., Any]
 """A bound method of the `System`."""
 
 
+class ServerRecipe(msgspec.Struct, tag=True):
+    """A service with a `kind`: the name of a built-in server, or the path of the user's description."""
+
+    kind: str
+    options: dict[str, Any]
+    """The fields of the class's `Options`. Secrets are still `${NAME}`."""
+
+    def load(self) -> tuple[type[System], dict[str, Any]]:
+        """Return the class, and its options with the secrets."""
+        return load_system(self.kind), expand(self.options)
+
+
+class ProgramRecipe(msgspec.Struct, tag=True):
+    """A service that is the user's program."""
+
+    options: dict[str, Any]
+    """The fields of `ProgramOptions`. Secrets are still `${NAME}`."""
+    has_effects: bool = False
+    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
+
+    def load(self) -> tuple[type[System], dict[str, Any]]:
+        """Return the class, and its options with the secrets."""
+        from chaosctl.services.adapter import program  # noqa: PLC0415 - servers need no HTTP library.
+
+        # The options are templates, so braces in a secret must be escaped. Otherwise they would be placeholders.
+        options = expand(self.options, as_literal)
+        return program.ProgramWithEffects if self.has_effects else program.Program, options
+
+
 class Instructions(msgspec.Struct):
     """How to start and use one node. Times are in seconds."""
 
-    kind: str | None
-    """The name of a built-in system, or the path of the user's description."""
-    options: dict[str, Any]
-    """The fields of the system's `Options`. Secrets are still `${NAME}`."""
+    recipe: ServerRecipe | ProgramRecipe
     node: ServerNode
     namespaces: list[str]
     """Paths of the namespaces to enter, if the node has a network of its own."""
@@ -77,8 +98,6 @@ class Instructions(msgspec.Struct):
     """How long a client waits for an answer."""
     has_leader: bool = False
     """Whether the adapter polls `System.term_led`."""
-    system_class: str = HTTP_SERVICE_CLASS
-    """The `System` to load if there is no `kind`."""
 
     def write(self, data_folder: Path) -> None:
         """Write the file that the adapter of the node with this data folder reads when it starts."""
@@ -89,12 +108,8 @@ class SystemDriver:
     """Calls a System from any thread. On a programming error in the user's file, it calls `abort` with a message."""
 
     def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
-        kind = instructions.kind
-        system_class: type[System] = load_system(kind) if kind else load(instructions.system_class)
-        # `expand` puts the secrets into the options. Without a `kind`, the options are templates of HTTP requests, so
-        # braces in a secret must be escaped. Otherwise they would be read as placeholders.
-        escape_secret = str if kind else as_literal
-        options = msgspec.convert(expand(instructions.options, escape_secret), system_class.Options)
+        system_class, written_options = instructions.recipe.load()
+        options = msgspec.convert(written_options, system_class.Options)
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
 
         self._idle_clients: list[Client] = []
@@ -103,7 +118,8 @@ class SystemDriver:
         self._idle_probe_clients: list[Client] = []
         self._lock = threading.Lock()
         self._abort = abort
-        self._user_file = inspect.getfile(system_class) if is_user_file(kind) else None
+        is_description = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
+        self._user_file = inspect.getfile(system_class) if is_description else None
         with self._classifying_errors(system_class.__init__, always_abort=True):
             self.system = system_class(node, options, instructions.timeout)
 
@@ -153,21 +169,20 @@ class SystemDriver:
                 raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
 
-    def answer_query(self, query: QueryRequest) -> None:
+    def answer_query(self, request: QueryRequest) -> None:
         """Run a query, and write its result to the file that the runner waits for."""
+        query = msgspec.convert(expand(msgspec.to_builtins(request.query)), type(request.query))  # With its secrets.
         try:
-            values = self._call_with_client(
-                self._idle_probe_clients, self.system.query, expand(query.source), query.answer
-            )
+            values = self._call_with_client(self._idle_probe_clients, self.system.query, query)
             rows = [value.decode(errors="replace") if isinstance(value, bytes) else value for value in values]
             result = QueryResult([mask(str(row)) for row in rows if row is not None])
         except (Refused, Indeterminate) as error:
             result = QueryResult(error=mask(str(error)))
 
         # The runner must never see half a file.
-        partial_file = Path(f"{query.file}.part")
+        partial_file = Path(f"{request.file}.part")
         partial_file.write_bytes(msgspec.json.encode(result))
-        partial_file.rename(query.file)
+        partial_file.rename(request.file)
 
     def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
         """Report when this node begins or ceases to lead, and when it stops or resumes answering as the leader.

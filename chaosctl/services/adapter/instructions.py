@@ -1,13 +1,6 @@
 """Turns the services of an experiment into the instructions for the adapter of each node.
 
-An *adapter* is the process that starts a node's programs and sends them the operations of clients. The runner calls
-`write_instructions` once the ports are known, and each adapter reads its file when it starts.
-
-A service has one node for each of its replicas, and is one of three things:
-
-    a built-in system, or the user's Python class  [system.service] with a `kind`
-    a database or broker of an application         [system.services.NAME] with a `kind`
-    the user's program                             no `kind`
+The runner calls `write_instructions` once the ports are known, and each adapter reads its file when it starts.
 
 A node listens at the *inside* address of each port. Others reach it through the *outside* address, where faults apply.
 """
@@ -16,14 +9,16 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.model import Experiment, RequestTable, SystemTable
 from chaosctl.services.adapter.command import Command
-from chaosctl.services.adapter.driver import Instructions
-from chaosctl.services.adapter.program import Program
-from chaosctl.services.adapter.servers import SERVERS
+from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, ServerRecipe
+from chaosctl.services.adapter.program import OncePrograms
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.servers.queries import MAX_QUERY_S
 from chaosctl.services.servers.system import ServerNode, load_system
 from chaosctl.support.masking import store_in_environment
 
@@ -39,78 +34,80 @@ Carrier = TcpProxy | PacketNetwork
 
 def port_numbers(system: SystemTable) -> list[int]:
     """Return the numbers of the ports of all nodes."""
-    return sorted({port for name in system.replicas() for port in _service_ports(system, name)})
+    return sorted({port for name in system.replicas() for port in ports_of(system.services[name], system, load_system)})
 
 
 def write_instructions(experiment: Experiment, carrier: Carrier, data_folders: dict[str, Path]) -> None:
     """Write the instructions for each node beside its data folder."""
-    for name in experiment.system.replicas():
-        for instructions in _service_instructions(experiment, name, carrier, data_folders):
-            instructions.write(data_folders[instructions.node.name])
-
-
-def _service_instructions(
-    experiment: Experiment, service_name: str, carrier: Carrier, data_folders: dict[str, Path]
-) -> Iterator[Instructions]:
-    """Yield the instructions for each replica of one service."""
     system = experiment.system
-    service = system.all_services()[service_name]
-    replicas = system.replicas()[service_name]
-    ports = _service_ports(system, service_name)
+    for name in system.replicas():
+        nodes = _server_nodes(system, name, carrier, data_folders)
+        if kind := system.services[name].kind:
+            instructions = _server_instructions(experiment, name, kind, nodes, carrier)
+        else:
+            instructions = _program_instructions(experiment, name, nodes, carrier, data_folders)
+        for one in instructions:
+            one.write(data_folders[one.node.name])
 
-    # At most one of the two kinds is set: `system_kind` for a system under test, `server_kind` for a database or broker
-    # of an application. With neither, the service is the user's program.
-    system_kind = system.service.kind if system.service else None
-    password = store_in_environment("server", SERVER_PASSWORD) if system_kind else ""
-    has_leader = load_system(system_kind).has_leader() if system_kind else service.leader is not None
-    server_kind = system.servers().get(service_name)
-    system_class = SERVERS[server_kind] if server_kind else Program  # The adapter ignores it if there is a kind.
-    shared_options = service.options if service.kind else _program_options(experiment, service_name)
 
-    outside_addresses = {}
-    for node in replicas:
-        outside_addresses[node] = {port: carrier.port_mappings[node, port].outside for port in ports}
-
-    for node in replicas:
-        server_node = ServerNode(
+def _server_nodes(system: SystemTable, name: str, carrier: Carrier, data_folders: dict[str, Path]) -> list[ServerNode]:
+    """Return the replicas of one service, with their folders and addresses."""
+    replicas = system.replicas()[name]
+    ports = ports_of(system.services[name], system, load_system)
+    addresses = {node: {port: carrier.port_mappings[node, port].outside for port in ports} for node in replicas}
+    return [
+        ServerNode(
             name=node,
             names=replicas,
             folder=str(data_folders[node].absolute()),
             listening={port: carrier.port_mappings[node, port].inside for port in ports},
-            addresses=outside_addresses,
-            password=password,
+            addresses=addresses,
         )
-        replica_options = {} if service.kind else _replica_options(system, service_name, node, carrier)
+        for node in replicas
+    ]
+
+
+def _server_instructions(
+    experiment: Experiment, name: str, kind: str, nodes: list[ServerNode], carrier: Carrier
+) -> Iterator[Instructions]:
+    """Yield the instructions for the nodes of a server. Beside an application, its only clients run queries."""
+    service = experiment.system.services[name]
+    is_tested = service is experiment.system.tested_server
+    password = store_in_environment("server", SERVER_PASSWORD) if is_tested else ""
+    for node in nodes:
         yield Instructions(
-            kind=system_kind,
-            system_class=f"{system_class.__module__}:{system_class.__name__}",
-            options=shared_options | replica_options,
-            node=server_node,
-            namespaces=carrier.namespaces[node],
+            recipe=ServerRecipe(kind, service.options),
+            node=replace(node, password=password, is_tested=is_tested),
+            namespaces=carrier.namespaces[node.name],
+            start_timeout=service.start_timeout,
+            timeout=experiment.workload.timeout if is_tested else MAX_QUERY_S,
+            has_leader=is_tested and load_system(kind).has_leader(),
+        )
+
+
+def _program_instructions(
+    experiment: Experiment, name: str, nodes: list[ServerNode], carrier: Carrier, data_folders: dict[str, Path]
+) -> Iterator[Instructions]:
+    """Yield the instructions for the replicas of the user's program."""
+    system = experiment.system
+    service = system.services[name]
+    shared_options = _program_options(system, name) | {"once": _once_programs(system, data_folders)}
+    for node in nodes:
+        options = shared_options | _replica_options(system, name, node.name, carrier)
+        yield Instructions(
+            recipe=ProgramRecipe(options, has_effects=bool(experiment.expect.effects)),
+            node=node,
+            namespaces=carrier.namespaces[node.name],
             start_timeout=service.start_timeout,
             timeout=experiment.workload.timeout,
-            has_leader=has_leader,
+            has_leader=service.leader is not None,
         )
 
 
-def _service_ports(system: SystemTable, service_name: str) -> tuple[int, ...]:
-    """Return the ports of a service: those that its placeholders name, or those of its `kind`."""
-    service = system.all_services()[service_name]
-    if service.kind is None:
-        return ports_of(service, system)
-    if service_name in system.servers():
-        return SERVERS[service.kind].ports
-    return load_system(service.kind).ports
-
-
-def _program_options(experiment: Experiment, service_name: str) -> dict[str, object]:
+def _program_options(system: SystemTable, service_name: str) -> dict[str, object]:
     """Return the fields of `ProgramOptions` that all replicas share."""
-    system = experiment.system
-    service = system.all_services()[service_name]
+    service = system.services[service_name]
     copied_keys = {"start", "folder", "member", "headers", "ca_file", "tls_name"}
-    # Nodes start in groups. A node of the last group runs the `once` programs, such as migrations, because the
-    # databases that they need are ready by then.
-    last_nodes = system.start_order()[-1]
     return service.model_dump(include=copied_keys, exclude_none=True) | {
         "table": ".".join(system.path_of(service_name)),
         "environment": system.environment | service.environment,
@@ -119,14 +116,11 @@ def _program_options(experiment: Experiment, service_name: str) -> dict[str, obj
         "leader": _request_options(service.leader) if service.leader else None,
         # With `endpoints`, the service was running before, and may still have the keys of an earlier run.
         "key_prefix": secrets.randbelow(MAX_KEY_PREFIX) + 1 if service.endpoints else 0,
-        "has_effects": bool(experiment.expect.effects),
-        "once": _once_commands(system),
-        "once_node": last_nodes[0],
     }
 
 
-def _once_commands(system: SystemTable) -> list[Command]:
-    """Return the programs that run to their end before the others start, such as migrations."""
+def _once_programs(system: SystemTable, data_folders: dict[str, Path]) -> OncePrograms | None:
+    """Return the programs that run to their end before the others start, such as migrations, if there are any."""
     commands = []
     for name, service in system.services.items():
         if service.once:
@@ -138,12 +132,15 @@ def _once_commands(system: SystemTable) -> list[Command]:
                 timeout_s=service.start_timeout,
             )
             commands.append(command)
-    return commands
+    # Nodes start in groups. A node of the last group runs the programs, because their databases are ready by then.
+    node = system.start_order()[-1][0]
+    done_file = data_folders[node].absolute().with_name("once.done")
+    return OncePrograms(commands, node, str(done_file)) if commands else None
 
 
 def _replica_options(system: SystemTable, service_name: str, node: str, carrier: Carrier) -> dict[str, object]:
     """Return the fields of `ProgramOptions` that differ between replicas."""
-    service = system.all_services()[service_name]
+    service = system.services[service_name]
     replica_index = system.replicas()[service_name].index(node)
     ready_url = service.endpoints[replica_index] if service.endpoints else service.ready
     setup = service.setup if replica_index == 0 else []  # Replicas share their data, so one setup is enough.
@@ -171,7 +168,7 @@ def _service_addresses(system: SystemTable, replica_index: int, carrier: Carrier
     addresses = {}
     for name, replicas in system.replicas().items():
         replica = replicas[replica_index % len(replicas)]
-        for port in ports_of(system.all_services()[name], system):
+        for port in ports_of(system.services[name], system, load_system):
             addresses[f"{name}:{port}"] = carrier.port_mappings[replica, port].outside
     return addresses
 

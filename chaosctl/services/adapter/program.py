@@ -3,8 +3,7 @@
 It adds to `HttpService` what an application of several services needs:
 
 - A service with `once = true`, such as a migration, runs to its end on one node before any program starts.
-- Operations can have any name, such as "order", and each returns an ID. An operation's *effects* are what it must leave
-  behind under that ID, such as one row in the table `orders` and one in `payments`.
+- With effects, operations can have any name, such as "order". Each returns the ID under which its effects must appear.
 - Queries read those effects, with a GET request or a command.
 """
 
@@ -16,6 +15,7 @@ from pathlib import Path
 
 import msgspec
 
+from chaosctl.experiment.placeholders import PlaceholderValues
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.command import Command
 from chaosctl.services.adapter.http.exchange import APPLICATION_OPERATION, RequestTemplate
@@ -23,13 +23,10 @@ from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, 
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.service import HttpService, Operation
 from chaosctl.services.adapter.http.session import HttpSession
-from chaosctl.services.adapter.query import MAX_QUERY_S
 from chaosctl.services.adapter.tcp_sockets import has_tcp_socket
 from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery
 from chaosctl.services.servers.system import Indeterminate, Refused
-
-ONCE_DONE_FILE = Path("../../../once.done")
-"""Appears in the run's folder when all `once` programs have succeeded. Relative to a node's data folder."""
 
 MAX_SILENT_START_S = 5.0
 """A program without a `ready` URL counts as ready after this time, even if we have seen no socket of it.
@@ -40,18 +37,33 @@ We only poll for sockets, so we can miss a worker that closes each connection at
 POLL_S = 0.05
 
 
+class OncePrograms(msgspec.Struct, frozen=True):
+    """The programs that run to their end before the others start."""
+
+    commands: list[Command]
+    node: str
+    """The node that runs them."""
+    done_file: str
+    """Appears when all have succeeded. The other nodes wait for it, and no restart runs the programs again."""
+
+    def run_or_await(self, node: str, values: PlaceholderValues) -> None:
+        """Return when all have succeeded. Raises Refused if one fails."""
+        while not Path(self.done_file).exists():
+            if node == self.node:
+                for command in self.commands:
+                    sys.stderr.write(command.run(values))
+                Path(self.done_file).touch()
+            time.sleep(POLL_S)
+
+
 class ProgramOptions(HttpOptions, frozen=True):
     """The keys of `ServiceTable` for one replica. `ready` is empty for a worker."""
 
-    has_effects: bool = False
-    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
-    once: list[Command] = msgspec.field(default_factory=list)
-    once_node: str = ""
-    """The node that runs the `once` programs. The others wait for it."""
+    once: OncePrograms | None = None
 
 
 class Program(HttpService):
-    """Starts the program, sends it operations of any name, and runs `get` and `command` queries."""
+    """Starts the program, sends it the operations of a standard workload, and runs `get` and `command` queries."""
 
     Options = ProgramOptions
     options: ProgramOptions
@@ -63,7 +75,7 @@ class Program(HttpService):
     def start(self) -> list[list[str]]:
         """Return the command of the program, after the `once` programs have ended. Raises Refused if one fails."""
         if self.options.once:
-            self._run_or_await_once_programs()
+            self.options.once.run_or_await(self.node.name, self._node_values)
         self._started_s = time.monotonic()
         return super().start()
 
@@ -74,28 +86,50 @@ class Program(HttpService):
         running_s = time.monotonic() - self._started_s
         return has_tcp_socket(descendants(os.getpid())) or running_s > MAX_SILENT_START_S
 
-    def _run_or_await_once_programs(self) -> None:
-        done_file = Path(os.path.normpath(self.node.folder / ONCE_DONE_FILE))
-        while not done_file.exists():
-            if self.node.name == self.options.once_node:
-                for command in self.options.once:
-                    sys.stderr.write(command.run(self._node_values))
-                done_file.touch()
-            time.sleep(POLL_S)
+    # Queries
 
-    # Operations with effects
+    def query(self, session: HttpSession, query: HttpQuery | CommandQuery) -> list[object]:
+        """Return the values in the response to a GET request, or the lines that a command prints."""
+        match query:
+            case HttpQuery(url_path, json_path):
+                return self._query_http(session, url_path, json_path)
+            case CommandQuery(words):
+                return self._query_command(words)
 
-    def value_field(self, operation: str) -> str | None:
-        return "id" if self.options.has_effects else super().value_field(operation)
+    def _query_command(self, words: list[str]) -> list[object]:
+        command = Command(
+            name=words[0],
+            words=words,
+            folder=self.options.folder,
+            environment=self.options.environment,
+            timeout_s=MAX_QUERY_S,
+        )
+        lines = command.run(self._node_values).splitlines()
+        return [line.strip() for line in lines if line.strip()]
 
-    def is_read_only(self, operation: str) -> bool:
-        """Return False for every operation of an application: even one called "audit" must have effects."""
-        return not self.options.has_effects and super().is_read_only(operation)
+    def _query_http(self, session: HttpSession, url_path: str, json_path: str) -> list[object]:
+        response = session.send_slow(RequestTemplate("GET", url_path), session.logged_in_values(), MAX_QUERY_S)
+        summary = f"GET {url_path}: {session.describe(response)}"
+        if not response.is_2xx:
+            raise Refused(summary)
+        values = _ids_or_count_at(parse_body(response.body), json_path)
+        if values is None:
+            raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
+        return values
+
+
+class ProgramWithEffects(Program):
+    """A program whose operations have any name, and are judged by their effects."""
+
+    def value_field(self, operation: str) -> str:  # noqa: ARG002 - the same for all.
+        return "id"
+
+    def is_read_only(self, operation: str) -> bool:  # noqa: ARG002
+        """Return False for every operation: even one called "audit" must have effects."""
+        return False
 
     def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
-        if self.options.has_effects:
-            return self._perform_with_effects, [operation]
-        return super().method_for(operation)
+        return self._perform_with_effects, [operation]
 
     def _perform_with_effects(self, session: HttpSession, operation: Operation) -> str:
         """Send an operation, and return the ID under which its effects must appear."""
@@ -120,35 +154,6 @@ class Program(HttpService):
         if is_preflight:
             raise Refused(why, ErrorCode.NOT_SUPPORTED)
         raise Indeterminate(why)
-
-    # Queries
-
-    def query(self, session: HttpSession, source: str | list[str], answer: str) -> list[object]:
-        """Return the values in the response to a GET of the path `source`, or the lines that its command prints."""
-        if isinstance(source, str):
-            return self._query_http(session, url_path=source, json_path=answer)
-        return self._query_command(words=source)
-
-    def _query_command(self, words: list[str]) -> list[object]:
-        command = Command(
-            name=words[0],
-            words=words,
-            folder=self.options.folder,
-            environment=self.options.environment,
-            timeout_s=MAX_QUERY_S,
-        )
-        lines = command.run(self._node_values).splitlines()
-        return [line.strip() for line in lines if line.strip()]
-
-    def _query_http(self, session: HttpSession, url_path: str, json_path: str) -> list[object]:
-        response = session.send_slow(RequestTemplate("GET", url_path), session.logged_in_values(), MAX_QUERY_S)
-        summary = f"GET {url_path}: {session.describe(response)}"
-        if not response.is_2xx:
-            raise Refused(summary)
-        values = _ids_or_count_at(parse_body(response.body), json_path)
-        if values is None:
-            raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
-        return values
 
 
 def _ids_or_count_at(document: object, path: str) -> list[object] | None:

@@ -1,38 +1,43 @@
-"""Configures the servers in which patterns store their data, and tells when they answer. The runner and tests use it.
-
-Each server is a `System` with a single node. It listens only on a Unix socket, and admits only the current user.
-"""
+"""The servers in which patterns store their data. Each listens only on a Unix socket, and admits only this user."""
 
 from contextlib import closing
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
-from chaosctl.services.backends import BACKEND_SERVERS
 from chaosctl.services.backends.connection import ConnectionLost
-from chaosctl.services.servers.system import ServerNode, System
+from chaosctl.services.backends.dialect import DIALECTS
+from chaosctl.services.servers.system import load_system
 from chaosctl.support.registry import load
 
-CLIENT_TIMEOUT_S = 5.0
 
+@dataclass(frozen=True)
+class BackendServer:
+    """PostgreSQL, MariaDB or Redis, with its data in `folder`. The address of Redis is that folder too."""
 
-def create_server(kind: str, folder: Path, address: str, **options: object) -> System:
-    """Return a server, not yet started, with its data in `folder` and its socket at `address`."""
-    server_class = load_server(kind)
-    # A `System` looks up its address by its usual port number. Here that number leads to the Unix socket.
-    listening = dict.fromkeys(server_class.ports, address)
-    node = ServerNode(name=kind, names=[kind], folder=str(folder), listening=listening, addresses={kind: listening})
-    return server_class(node, server_class.Options(**options), CLIENT_TIMEOUT_S)
+    kind: str
+    folder: Path
+    address: str
+    options: dict[str, Any] = field(default_factory=dict)
 
+    def command(self) -> list[str]:
+        """Return the command that starts the server. If its data folder is missing, create that first, which blocks."""
+        server_class: Any = load_system(self.kind)
+        options = server_class.Options(**self.options)
+        command: list[str] = server_class.start_for_pattern(self.folder, self.address, options)
+        return command
 
-def load_server(kind: str) -> type[System]:
-    """Return the class for "postgresql", "mariadb" or "redis". Its driver need not be installed."""
-    server_class: type[System] = load(BACKEND_SERVERS[kind])
-    return server_class
+    def is_serving(self) -> bool:
+        """Return whether the server answers. Blocks."""
+        try:
+            with closing(self._connect()):
+                return True
+        except ConnectionLost:
+            return False
 
+    def _connect(self) -> Any:
+        if self.kind in DIALECTS:
+            return load(DIALECTS[self.kind])(self.address, "chaosctl runner").connect()
+        from chaosctl.services.backends.redis import RedisStreams  # noqa: PLC0415 - an optional dependency.
 
-def is_serving(server: System) -> bool:
-    """Return whether the server answers. Blocks."""
-    try:
-        with closing(server.connect()) as client:
-            return server.is_ready(client)
-    except ConnectionLost:
-        return False
+        return RedisStreams(self.address).connect()

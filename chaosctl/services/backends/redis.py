@@ -16,9 +16,7 @@ from redis.exceptions import RedisError, ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from chaosctl.services.backends.connection import ConnectionLost
-
-SOCKET_FILE = "redis.sock"
-"""The server's Unix socket, in its folder."""
+from chaosctl.services.servers.redis import SOCKET_FILE
 
 GROUP = CONSUMER = "consumer"
 """Each queue has one consumer group with one consumer."""

@@ -3,8 +3,8 @@
 Programs see the addresses that they would have on separate machines, and faults can drop single packets. A separate
 process (`switch.py`) forwards the packets. This module starts it and sends it the effects of faults.
 
-An *effect* is what an active fault does to traffic, such as "drop 10% of what n1 sends to n2". The runner's `Network`
-holds the effects, and passes each change on through `add_effect`, `remove_effect` and `cut_power`.
+The runner's `Network` holds the effects, and passes each change on through `add_effect`, `remove_effect` and
+`cut_power`.
 """
 
 import subprocess
@@ -28,6 +28,7 @@ from chaosctl.services.linux.switch import (
     AddEffect,
     CutPower,
     LinkFilter,
+    ListReachedNodes,
     RemoveEffect,
     Request,
     Setup,
@@ -37,6 +38,9 @@ from chaosctl.support.errors import RunError
 
 SWITCH_TIMEOUT_S = 30.0
 """The switch normally answers within a millisecond."""
+
+SWITCH_POLL_S = 0.2
+"""How often the runner asks which nodes are in use, and so notices if the switch has exited."""
 
 MAX_QUEUE_S = 0.5
 """Packets that would queue longer at a slow link are dropped, as by a router, so that TCP slows down."""
@@ -49,19 +53,12 @@ SWITCH_EXITED_MESSAGE = (
 class PacketNetwork:
     """A context manager that owns the switch process and the nodes' namespaces.
 
-    Every node has the ports `port_numbers`. If there is a `capture_path`, the switch records all packets in that file.
+    Every node has the ports `port_numbers`.
     """
 
-    def __init__(
-        self,
-        nodes: Sequence[str],
-        port_numbers: Sequence[int],
-        network: NetworkTable,
-        seed: int,
-        capture_path: str | None = None,
-    ) -> None:
+    def __init__(self, nodes: Sequence[str], port_numbers: Sequence[int], network: NetworkTable, seed: int) -> None:
         ip_addresses = {node: node_ip_address(number) for number, node in enumerate(nodes, start=1)}
-        self._setup = Setup(network, ip_addresses, seed, capture_path)
+        self._setup = Setup(network, ip_addresses, seed)
         self._handles: dict[Effect, int] = {}  # The switch's number for each active effect.
 
         self.namespaces: dict[str, list[str]] = {}
@@ -112,10 +109,9 @@ class PacketNetwork:
         The other arguments are those of `TcpProxy.carry`. A packet names its sender, so they are not needed here.
         """
         network.delegate_to(self)
-        # The switch only ever replies, and `_request` reads each reply before any other task runs. So the pipe becomes
-        # readable here only when the switch has exited.
-        await trio.lowlevel.wait_readable(self._pipe.fileno())
-        raise RunError(SWITCH_EXITED_MESSAGE)
+        while True:
+            network.connected_nodes |= self._request(ListReachedNodes())
+            await trio.sleep(SWITCH_POLL_S)
 
     def add_effect(self, effect: Effect) -> bool:
         """Apply an effect in the switch, and return whether it concerns any link between nodes."""

@@ -6,10 +6,10 @@ It runs in its own process, because one Python process is too slow for both the 
     runner                                switch
     Setup                              -> creates the namespaces, and replies with `Ready` or `SetupFailed`
     AddEffect, RemoveEffect, CutPower  -> applies the request between two packets, and replies with a number
+    ListReachedNodes                   -> replies with the nodes that got packets
     closes the pipe                    -> exits
 
-An *effect* is what an active fault does to traffic, such as a delay or a loss on some links. A *link* is one direction
-between two nodes. For each packet, a `Network` decides from the effects whether and when it arrives.
+For each packet, a `Network` decides from the effects whether and when it arrives.
 """
 
 import sys
@@ -19,7 +19,6 @@ from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
 from multiprocessing.connection import Connection
-from pathlib import Path
 from select import select
 from socket import inet_aton
 from typing import NamedTuple
@@ -31,11 +30,9 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET, TCP_DATA, Delivery, Network
 from chaosctl.node.seeds import random_stream
-from chaosctl.services.linux.capture import Capture
 from chaosctl.services.linux.namespaces import NodeInterface, create_node_networks
 from chaosctl.services.linux.resets import (
     DEST_IP,
-    VNET_HEADER_BYTES,
     ConnectionId,
     connection_of,
     forge_resets,
@@ -73,7 +70,6 @@ class Setup(msgspec.Struct):
     ip_addresses: dict[str, str]
     """By node."""
     seed: int
-    capture_path: str | None = None
 
 
 class Ready(msgspec.Struct):
@@ -106,7 +102,11 @@ class CutPower(msgspec.Struct):
     node: str
 
 
-Request = AddEffect | RemoveEffect | CutPower
+class ListReachedNodes(msgspec.Struct):
+    """Request: reply with the nodes to which another node has sent a packet."""
+
+
+Request = AddEffect | RemoveEffect | CutPower | ListReachedNodes
 
 
 @dataclass(frozen=True)
@@ -145,7 +145,7 @@ class Switch:
         self._interfaces = interfaces
         self._runner = runner
         self._node_by_ip = {inet_aton(address): node for node, address in setup.ip_addresses.items()}
-        self._capture = Capture(Path(setup.capture_path)) if setup.capture_path else None
+        self._reached_nodes: set[str] = set()
 
         self._queue: list[_QueuedPacket] = []  # A heap.
         self._packet_serials = count()
@@ -163,13 +163,6 @@ class Switch:
 
     def run(self) -> None:
         """Carry packets. Raises EOFError when the runner has gone."""
-        try:
-            self._forward_forever()
-        finally:
-            if self._capture:
-                self._capture.close()
-
-    def _forward_forever(self) -> None:
         node_by_fd = {interface.packet_socket.fileno(): node for node, interface in self._interfaces.items()}
         descriptors = [self._runner.fileno(), *node_by_fd]
         while True:
@@ -192,6 +185,9 @@ class Switch:
     def _handle_request(self) -> None:
         request: Request = self._runner.recv()
         match request:
+            case ListReachedNodes():
+                self._runner.send(self._reached_nodes)
+                return
             case AddEffect(effect):
                 handle = next(self._handles)
                 self._effects[handle] = effect
@@ -233,8 +229,9 @@ class Switch:
             if self._opened_since_power_cut:  # Empty unless a node has lost power.
                 self._note_new_connection(source, dest, packet)
             if self._predates_power_cut(source, packet):
-                self._drop(packet, "its sender had lost power before")
-            elif dest is not None:
+                continue
+            if dest is not None:
+                self._reached_nodes.add(dest)
                 message = MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=len(packet))
                 self._route(message, packet)
 
@@ -264,8 +261,6 @@ class Switch:
         """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
         now_ns = time.monotonic_ns()
         delivery = self._network.route(message, now_ns)
-        if delivery.dropped:
-            self._drop(packet, delivery.dropped)
         if delivery.dropped == RESET:
             self._reset_connection(message, packet)
 
@@ -295,7 +290,6 @@ class Switch:
         link = (message.source, message.dest)
         queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
         if queued_bytes > MAX_QUEUE_BYTES:
-            self._drop(packet, "the queue of this link is full")
             return
         self._queued_bytes[link] = queued_bytes
         heappush(self._queue, _QueuedPacket(due_ns, next(self._packet_serials), message, packet))
@@ -319,16 +313,8 @@ class Switch:
             self._queued_bytes[message.source, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
             if self._network.blocking_fault(message) is None:
                 self._send(message.dest, packet)
-            else:
-                self._drop(packet, "a partition began while it was under way")
-
-    def _drop(self, packet: bytes, reason: str) -> None:
-        if self._capture:
-            self._capture.add_dropped(packet[VNET_HEADER_BYTES:], reason)
 
     def _send(self, node: str, packet: bytes) -> None:
-        if self._capture:
-            self._capture.add_delivered(packet[VNET_HEADER_BYTES:])
         with suppress(OSError):  # A full buffer or an invalid packet. A real network would drop it too.
             self._interfaces[node].packet_socket.send(packet)
 

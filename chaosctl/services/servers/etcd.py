@@ -13,7 +13,7 @@ from http.client import HTTPConnection
 from typing import Any, ClassVar
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.servers.system import Options, Refused, System
+from chaosctl.services.servers.system import Refused, System, SystemOptions
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
@@ -26,7 +26,7 @@ MAX_ERROR_BYTES = 200
 JsonObject = dict[str, Any]
 
 
-class EtcdOptions(Options, frozen=True):
+class EtcdOptions(SystemOptions, frozen=True):
     """How clients use etcd."""
 
     serializable: bool = False

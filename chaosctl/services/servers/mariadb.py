@@ -1,8 +1,5 @@
 """MariaDB: a single server with a small data folder and real fsync. `sql.py` has the operations of its clients.
 
-chaosctl also starts MariaDB as storage for a built-in pattern, and as the database of a user's application. Both reuse
-the constants here, `folder_options` and `install_db`.
-
 P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses updates, and reads are not repeatable.
 """
 
@@ -10,9 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.linux.users import initialize_data_folder, run_as
-from chaosctl.services.servers.sql import CREATE_TABLES, SqlSystem, WriteKind
-from chaosctl.services.servers.system import Options
+from chaosctl.services.linux.users import current_user, initialize_data_folder, run_as
+from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, SqlSystem, WriteKind
+from chaosctl.services.servers.system import SystemOptions
 
 if TYPE_CHECKING:
     from pymysql import Connection
@@ -27,24 +24,16 @@ SETTINGS = (
 )
 """Flags of every MariaDB server that chaosctl starts: little memory and disk, and a sync for each commit."""
 
-PROGRAMS = {"mariadbd": "mariadb-server", "mariadb-install-db": "mariadb-server"}
-DRIVERS = {"pymysql": "pymysql"}
-
-
-USER = "chaosctl"
-"""Clients need no password, so this user may use one database only."""
-
 SETUP_STATEMENTS = (
     "FLUSH PRIVILEGES",  # Loads the grant tables, which bootstrap mode skips.
-    "CREATE DATABASE chaosctl",
-    "USE chaosctl",
-    *CREATE_TABLES,
-    f"CREATE USER {USER}@'%'",
-    f"GRANT ALL ON chaosctl.* TO {USER}@'%'",
+    f"CREATE DATABASE {APP_NAME} CHARACTER SET utf8mb4",
+    f"CREATE USER {APP_NAME}@'%'",
+    f"GRANT ALL ON {APP_NAME}.* TO {APP_NAME}@'%'",
+    f"USE {APP_NAME}",
 )
 
 
-class MariaDbOptions(Options, frozen=True):
+class MariaDbOptions(SystemOptions, frozen=True):
     """Server settings, under MariaDB's names."""
 
     isolation: Literal["read-committed", "repeatable-read", "serializable"] = "repeatable-read"
@@ -54,10 +43,10 @@ class MariaDbOptions(Options, frozen=True):
 
 
 class MariaDb(SqlSystem):
-    """A single server. Clients use transactions, or a set."""
+    """A single server. Clients use transactions, or a set. Your programs reach it as `mysql://app@{db:3306}/app`."""
 
-    programs: ClassVar[dict[str, str]] = PROGRAMS
-    drivers: ClassVar[dict[str, str]] = DRIVERS
+    programs: ClassVar[dict[str, str]] = {"mariadbd": "mariadb-server", "mariadb-install-db": "mariadb-server"}
+    drivers: ClassVar[dict[str, str]] = {"pymysql": "pymysql"}
     ports: ClassVar[tuple[int, ...]] = (PORT,)
     is_cluster: ClassVar[bool] = False
     failure_timeout_s: ClassVar[float] = 1.0  # InnoDB's shortest timeout for locks.
@@ -80,7 +69,10 @@ class MariaDb(SqlSystem):
         """Return the command of the server. On the first start, create its database."""
         folder = Path(self.node.folder, "mariadb")
         if not folder.exists():
-            _create_database(folder)
+            _install_db(folder)
+            statements = (*SETUP_STATEMENTS, *CREATE_TABLES) if self.node.is_tested else SETUP_STATEMENTS
+            script = "".join(f"{statement};\n" for statement in statements)
+            initialize_data_folder(folder, "mysql", [*_server_command(folder), "--bootstrap"], script)
 
         host, port = self.node.listen_address(PORT)
         arguments = [
@@ -89,11 +81,20 @@ class MariaDb(SqlSystem):
             "--socket=",  # No Unix socket.
             "--skip-name-resolve",
             f"--transaction-isolation={self.options.isolation.upper()}",
-            "--innodb-lock-wait-timeout=1",
         ]
+        if self.node.is_tested:
+            arguments.append("--innodb-lock-wait-timeout=1")
         if self.options.innodb_snapshot_isolation:  # Older versions do not know it.
             arguments.append("--innodb-snapshot-isolation=ON")
-        return [[*run_as("mysql"), find_program("mariadbd"), *folder_options(folder), *arguments, *SETTINGS]]
+        return [[*run_as("mysql"), *_server_command(folder), *arguments]]
+
+    @staticmethod
+    def start_for_pattern(folder: Path, address: str, _options: MariaDbOptions) -> list[str]:
+        """Return the command of a server that admits only this user, at a Unix socket."""
+        if not (folder / "mysql").exists():  # The first start: MariaDB's own database does not exist yet.
+            # The socket tells the server who connects, so no password is needed.
+            _install_db(folder, "--auth-root-authentication-method=socket", f"--auth-root-socket-user={current_user()}")
+        return [*run_as("mysql"), *_server_command(folder), "--skip-networking", f"--socket={address}"]
 
     def connect(self) -> "Connection[Any]":
         import pymysql  # noqa: PLC0415 - an optional dependency.
@@ -102,8 +103,8 @@ class MariaDb(SqlSystem):
         return pymysql.connect(
             host=host,
             port=port,
-            user=USER,
-            database="chaosctl",
+            user=APP_NAME,
+            database=APP_NAME,
             connect_timeout=2,
             read_timeout=self.timeout,
             write_timeout=self.timeout,
@@ -111,7 +112,11 @@ class MariaDb(SqlSystem):
         )
 
 
-def folder_options(folder: Path) -> list[str]:
+def _server_command(folder: Path) -> list[str]:
+    return [find_program("mariadbd"), *_folder_options(folder), *SETTINGS]
+
+
+def _folder_options(folder: Path) -> list[str]:
     """Return the options that keep all files of a server in one folder.
 
     That includes temporary files: servers that share /tmp delete each other's temporary tables.
@@ -119,16 +124,8 @@ def folder_options(folder: Path) -> list[str]:
     return ["--no-defaults", f"--datadir={folder}", f"--tmpdir={folder}"]
 
 
-def install_db(folder: Path, *arguments: str) -> None:
+def _install_db(folder: Path, *arguments: str) -> None:
     """Create a data directory. It holds no user data yet, so commits are not synced."""
     flags = ["--skip-test-db", "--skip-name-resolve", "--innodb-log-file-size=4M", "--innodb-flush-log-at-trx-commit=0"]
-    command = [find_program("mariadb-install-db"), *folder_options(folder), *arguments, *flags]
+    command = [find_program("mariadb-install-db"), *_folder_options(folder), *arguments, *flags]
     initialize_data_folder(folder, "mysql", command)
-
-
-def _create_database(folder: Path) -> None:
-    """Create a data directory with the clients' user and tables."""
-    install_db(folder)
-    bootstrap = [find_program("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
-    script = "".join(f"{statement};\n" for statement in SETUP_STATEMENTS)
-    initialize_data_folder(folder, "mysql", bootstrap, script)

@@ -12,7 +12,7 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from chaosctl.services.servers.system import Options, Refused, System
+from chaosctl.services.servers.system import Refused, System, SystemOptions
 
 if TYPE_CHECKING:
     from nats.aio.client import Client as Connection
@@ -30,7 +30,7 @@ TERM_BYTES = 8
 T = TypeVar("T")
 
 
-class NatsOptions(Options, frozen=True):
+class NatsOptions(SystemOptions, frozen=True):
     """How servers write to their disks."""
 
     sync_interval: str = "2m"

@@ -5,7 +5,7 @@ The first node creates the data and starts as the primary. With several nodes, e
 connects to whichever server is the primary, through a libpq connection string ("conninfo") that lists all of them.
 
 Each promotion begins a new *timeline*, PostgreSQL's number for a branch of its history. chaosctl uses it as the
-leader's term. Other modules that start PostgreSQL reuse `initdb` and `server_command`.
+leader's term.
 
 K. Kingsbury, "Jepsen: PostgreSQL 12.3" (2020): REPEATABLE READ is snapshot isolation, which permits write skew.
 """
@@ -20,8 +20,9 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from chaosctl.services.linux.ports import split_address
+from chaosctl.services.linux.power_cut import can_lose_power
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.linux.users import create_server_folder, initialize_data_folder, run_as
+from chaosctl.services.linux.users import create_server_folder, current_user, initialize_data_folder, run_as
 from chaosctl.services.servers import postgresql_failover
 from chaosctl.services.servers.postgresql_failover import (
     PRIMARY_CANDIDATES,
@@ -29,23 +30,18 @@ from chaosctl.services.servers.postgresql_failover import (
     ReplicationState,
     query_state,
 )
-from chaosctl.services.servers.sql import CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
-from chaosctl.services.servers.system import Options
+from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
+from chaosctl.services.servers.system import SystemOptions
 
 if TYPE_CHECKING:
     from psycopg import Connection
 
 PORT = 5432
 
-USER = "chaosctl"
-"""Clients need no password, so this user may do little else."""
-
 SETUP_STATEMENTS = (
-    f"CREATE ROLE {USER} LOGIN REPLICATION IN ROLE pg_monitor",
-    *CREATE_TABLES,
-    f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {USER}",
+    f"CREATE ROLE {APP_NAME} LOGIN CREATEDB REPLICATION IN ROLE pg_monitor",
+    f"CREATE DATABASE {APP_NAME} OWNER {APP_NAME}",
 )
-PG_HBA_CONF = f"host postgres,replication {USER} all trust\n"
 
 COMMON_SETTINGS = {
     "shared_buffers": "16MB",
@@ -57,18 +53,20 @@ COMMON_SETTINGS = {
 }
 """Settings of every PostgreSQL server that chaosctl starts."""
 
-SYSTEM_SETTINGS = {
+SERVICE_SETTINGS = {
     "unix_socket_directories": "",
     "max_connections": "300",
-    "deadlock_timeout": "100ms",
     "wal_keep_size": "1GB",
     "wal_receiver_timeout": "2s",
     "wal_retrieve_retry_interval": "200ms",
 }
-"""Settings of PostgreSQL as the system under test. Short timeouts let it react within a short fault."""
+"""Settings of PostgreSQL as a service. Short timeouts let a standby react within a short fault."""
+
+MAX_PREPARED_TRANSACTIONS = 50
+"""For patterns. PostgreSQL's default of 0 disables PREPARE TRANSACTION."""
 
 
-class PostgreSqlOptions(Options, frozen=True):
+class PostgreSqlOptions(SystemOptions, frozen=True):
     """Server settings, under PostgreSQL's names."""
 
     isolation: Literal["read-committed", "repeatable-read", "serializable"] = "read-committed"
@@ -82,7 +80,10 @@ class PostgreSqlOptions(Options, frozen=True):
 
 
 class PostgreSql(SqlSystem):
-    """A single server, or a primary with standbys and a failover. Clients use transactions, or a set."""
+    """A single server, or a primary with standbys and a failover. Clients use transactions, or a set.
+
+    Your programs reach it as `postgresql://app@{db:5432}/app`.
+    """
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
     drivers: ClassVar[dict[str, str]] = {"psycopg": "'psycopg[binary]'"}
@@ -109,19 +110,48 @@ class PostgreSql(SqlSystem):
         data_folder = home / "data"
         create_server_folder(home, "postgres")
         if self.node.is_first and not data_folder.exists():
-            _create_database(data_folder)
+            self._create_database(data_folder)
 
-        command = server_command(data_folder, self._settings())
+        command = _server_command(data_folder, self._settings())
         if self.node.peers:
             command = self._agent_command(command, data_folder)
         return [[*run_as("postgres"), *command]]
+
+    @staticmethod
+    def start_for_pattern(folder: Path, address: str, _options: PostgreSqlOptions) -> list[str]:
+        """Return the command of a server that admits only this user, as its superuser, at a Unix socket."""
+        if not (folder / "PG_VERSION").exists():  # The first start: `initdb` has not written this file yet.
+            _initdb(folder)
+            (folder / "pg_hba.conf").write_text("local all postgres peer map=chaosctl\n", encoding="utf-8")
+            (folder / "pg_ident.conf").write_text(f"chaosctl {current_user()} postgres\n", encoding="utf-8")
+        settings = {
+            "listen_addresses": "",  # No TCP.
+            "unix_socket_directories": address,
+            "max_prepared_transactions": str(MAX_PREPARED_TRANSACTIONS),
+        }
+        return [*run_as("postgres"), *_server_command(folder, settings)]
+
+    def _create_database(self, data: Path) -> None:
+        """Create the data directory of the first primary. A server that is tested also gets the clients' tables."""
+        _initdb(data)
+        single_user = [find_program("postgres"), "--single", "-F", "-D", str(data)]
+        initialize_data_folder(data.parent, "postgres", [*single_user, "postgres"], "\n".join(SETUP_STATEMENTS))
+        if self.node.is_tested:
+            statements = (*CREATE_TABLES, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {APP_NAME}")
+            initialize_data_folder(data.parent, "postgres", [*single_user, APP_NAME], "\n".join(statements))
+        (data / "pg_hba.conf").write_text(f"host all,replication {APP_NAME} all trust\n")
 
     def _settings(self) -> dict[str, str]:
         host, port = self.node.listen_address(PORT)
         # Every server gets the same list, of the nodes that can be primary. A primary is never its own standby, so its
         # synchronous commits wait for the other candidate.
         synchronous_standbys = self.node.names[:PRIMARY_CANDIDATES] if self.node.peers else []
-        return SYSTEM_SETTINGS | {
+        # Beside an application, only a power cut needs fsync: Linux keeps the writes of a killed process. It is off
+        # otherwise, because with it each restart syncs the whole file system.
+        needs_fsync = self.node.is_tested or can_lose_power(Path(self.node.folder))
+        return SERVICE_SETTINGS | {
+            "fsync": "on" if needs_fsync else "off",
+            "deadlock_timeout": "100ms" if self.node.is_tested else "1s",  # The latter is PostgreSQL's default.
             "listen_addresses": host,
             "port": str(port),
             "default_transaction_isolation": self.options.isolation.replace("-", " "),
@@ -181,13 +211,13 @@ class PostgreSql(SqlSystem):
         return query_state(_conninfo(self.node.listen(PORT)))
 
 
-def initdb(data: Path) -> None:
+def _initdb(data: Path) -> None:
     """Create a data directory. WAL segments of 1 MB keep it small."""
     flags = ["--auth=peer", "--username=postgres", "--no-locale", "--encoding=UTF8", "--wal-segsize=1", "--no-sync"]
     initialize_data_folder(data, "postgres", [find_program("initdb"), *flags, "-D", str(data)])
 
 
-def server_command(data: Path, settings: dict[str, str]) -> list[str]:
+def _server_command(data: Path, settings: dict[str, str]) -> list[str]:
     """Return the command that starts a server with these settings."""
     command = [find_program("postgres"), "-D", str(data)]
     for name, value in (COMMON_SETTINGS | settings).items():
@@ -195,17 +225,9 @@ def server_command(data: Path, settings: dict[str, str]) -> list[str]:
     return command
 
 
-def _create_database(data: Path) -> None:
-    """Create the data directory of the first primary, with the clients' user and tables."""
-    initdb(data)
-    single_user = [find_program("postgres"), "--single", "-D", str(data), "postgres"]
-    initialize_data_folder(data.parent, "postgres", single_user, "\n".join(SETUP_STATEMENTS))
-    (data / "pg_hba.conf").write_text(PG_HBA_CONF)
-
-
 def _conninfo(*addresses: str) -> str:
     """Return a connection string that tries these addresses in order."""
     servers = [split_address(address) for address in addresses]
     hosts = ",".join(server.host for server in servers)
     ports = ",".join(str(server.port) for server in servers)
-    return f"host={hosts} port={ports} user={USER} dbname=postgres connect_timeout=2"
+    return f"host={hosts} port={ports} user={APP_NAME} dbname={APP_NAME} connect_timeout=2"

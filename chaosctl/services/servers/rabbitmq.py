@@ -1,19 +1,22 @@
 """RabbitMQ: one queue with a copy on each node (RabbitMQ manual, "Classic Queue Mirroring", "Quorum Queues").
 
 An enqueue succeeds when the broker has confirmed its message, and a dequeue takes one without an acknowledgement. The
-nodes find each other through Erlang's port mapper at a fixed port, so each needs a network of its own.
+nodes find each other through Erlang's port mapper at a fixed port, so each needs a network of its own. A single
+server beside an application needs none, and starts without a cluster.
 
 K. Kingsbury, "Jepsen: RabbitMQ" (2014): a mirrored queue loses confirmed messages when a partition heals.
 """
 
 import json
+import os
 import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.system import VERSION_PATTERN, Options, System
+from chaosctl.services.servers.queries import QueueQuery
+from chaosctl.services.servers.system import VERSION_PATTERN, System, SystemOptions
 
 if TYPE_CHECKING:
     from amqp import Channel
@@ -34,11 +37,17 @@ QUEUE_NAME = "queue"
 NET_TICK_S = 8
 """Erlang's net_ticktime. A node counts as down after 75 % to 125 % of this time without traffic."""
 
-ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie chaosctl"
-"""One scheduler thread (+S), the tick time, and the shared secret ("cookie") with which nodes admit each other."""
+CLUSTER_COOKIE = "chaosctl"
+"""The shared secret with which nodes admit each other. A server without a cluster makes a random one in its HOME."""
+
+CLUSTER_ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {NET_TICK_S} -setcookie {CLUSTER_COOKIE}"
+"""One scheduler thread (+S), the tick time, and the cookie."""
+
+STANDALONE_ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
+"""Few threads and no busy waiting: the server shares its CPUs with the application."""
 
 
-class RabbitMqOptions(Options, frozen=True):
+class RabbitMqOptions(SystemOptions, frozen=True):
     """The queue type and the partition handling."""
 
     queue: Literal["mirrored", "quorum"] = "mirrored"
@@ -51,18 +60,23 @@ class RabbitMqOptions(Options, frozen=True):
 
 
 class RabbitMq(System):
-    """A message broker. Clients use a queue with confirms."""
+    """A message broker. Clients use a queue with confirms. Your programs reach it as `amqp://{broker:5672}`."""
 
-    programs: ClassVar[dict[str, str]] = {"rabbitmq-server": "rabbitmq-server", "erl": "rabbitmq-server"}
+    programs: ClassVar[dict[str, str]] = dict.fromkeys(("rabbitmq-server", "erl", "erl_call"), "rabbitmq-server")
     drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
+    queries = ("queue",)
     failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions
     options: RabbitMqOptions
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
+
+    @property
+    def _has_cluster(self) -> bool:
+        return self.node.is_tested or bool(self.node.peers)
 
     def start(self) -> list[list[str]]:
         """Return the command of a node. The nodes form a cluster at their first start."""
@@ -72,19 +86,41 @@ class RabbitMq(System):
             (folder / "plugins").write_text(NO_PLUGINS)
             (folder / "definitions.json").write_text(json.dumps(_definitions()))
             (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines()) + "\n")
-        variables = folder_variables(folder) | {
+        variables = self._cluster_variables() if self._has_cluster else self._standalone_variables()
+        self.environment = _folder_variables(folder) | variables
+        return [[str(_server_program())]]
+
+    def _cluster_variables(self) -> dict[str, str]:
+        return {
             "RABBITMQ_NODENAME": self._erlang_name(self.node.name),
             "RABBITMQ_USE_LONGNAME": "true",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": CLUSTER_ERLANG_FLAGS,
         }
-        assignments = [f"{name}={value}" for name, value in variables.items()]
-        return [["env", *assignments, str(server_program())]]
+
+    def _standalone_variables(self) -> dict[str, str]:
+        """Return the variables that move Erlang's own ports to free ones, at localhost."""
+        variables = {
+            "ERL_EPMD_ADDRESS": "127.0.0.1",
+            "ERL_EPMD_PORT": str(self.node.listen_address(EPMD_PORT).port),
+            "RABBITMQ_DIST_PORT": str(self.node.listen_address(PEER_PORT).port),
+            "RABBITMQ_NODENAME": "rabbit@localhost",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": STANDALONE_ERLANG_FLAGS,
+        }
+        plugin_folder = _server_program().parent.with_name("plugins")
+        if plugin_folder.is_dir():
+            libraries = _link_core_libraries(plugin_folder, Path(self.node.folder, "libraries"))
+            variables["RABBITMQ_PLUGINS_DIR"] = str(libraries)
+        return variables
 
     def _config_lines(self) -> list[str]:
         lines = [
             f"listeners.tcp.1 = {self.node.listen(CLIENT_PORT)}",
             "loopback_users = none",
             "log.console.level = warning",
+        ]
+        if not self._has_cluster:
+            return lines
+        lines += [
             f"load_definitions = {self.node.folder}/definitions.json",
             f"cluster_partition_handling = {self.options.partition_handling}",
             "cluster_formation.peer_discovery_backend = classic_config",
@@ -112,7 +148,9 @@ class RabbitMq(System):
         return connection.channel()
 
     def is_ready(self, client: "Channel") -> bool:
-        """Check that the queue exists. On first start, the first node declares it once all nodes listen."""
+        """Check that the clients' queue exists. On first start, the first node declares it once all nodes listen."""
+        if not self.node.is_tested:
+            return True
         if self._is_first_start and self.node.is_first:
             self._create_queue(client)
         client.queue_declare(QUEUE_NAME, passive=True)  # Raises if there is no such queue.
@@ -138,14 +176,22 @@ class RabbitMq(System):
         message = client.basic_get(QUEUE_NAME, no_ack=True)
         return None if message is None else json.loads(message.body)
 
+    def query(self, client: "Channel", query: QueueQuery) -> list[object]:  # noqa: ARG002 - AMQP cannot answer it.
+        host, port = self.node.listen_address(PEER_PORT)
+        if self._has_cluster:
+            erlang_node = ["-address", f"{host}:{port}", "-c", CLUSTER_COOKIE]
+        else:
+            erlang_node = ["-address", f"127.0.0.1:{port}"]  # It finds the cookie in the server's HOME.
+        return query.run(erlang_node, {**os.environ, **self.environment})
+
     @classmethod
     def version(cls) -> str:
         """Read the version from the installation path, because running the program would start a server."""
-        match = VERSION_PATTERN.search(str(server_program()))
+        match = VERSION_PATTERN.search(str(_server_program()))
         return match[0] if match else ""
 
 
-def folder_variables(folder: Path) -> dict[str, str]:
+def _folder_variables(folder: Path) -> dict[str, str]:
     """Return the environment variables that keep all files of a server in one folder."""
     return {
         "HOME": str(folder),
@@ -158,7 +204,7 @@ def folder_variables(folder: Path) -> dict[str, str]:
     }
 
 
-def server_program() -> Path:
+def _server_program() -> Path:
     """Return the path of the script that really starts the server.
 
     On Debian, the command is a link to a wrapper that switches to the user rabbitmq. The real script is in the
@@ -177,3 +223,13 @@ def _definitions() -> dict[str, Any]:
         "permissions": [vhost | {"user": "guest", "configure": ".*", "write": ".*", "read": ".*"}],
         "policies": [vhost | {"name": "mirrored", "pattern": "", "apply-to": "queues", "definition": mirrored}],
     }
+
+
+def _link_core_libraries(plugin_folder: Path, folder: Path) -> Path:
+    """Return `folder` with links to RabbitMQ's libraries, but not its plugins. Even unused ones slow each start."""
+    folder.mkdir(exist_ok=True)
+    for library in plugin_folder.iterdir():
+        is_plugin = library.name.startswith("rabbitmq_") and not library.name.startswith("rabbitmq_prelaunch")
+        if not is_plugin and not (folder / library.name).exists():
+            (folder / library.name).symlink_to(library)
+    return folder

@@ -7,11 +7,13 @@ K. Kingsbury, "Call me maybe: Redis" (2013): an isolated primary keeps acknowled
 """
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.linux.ports import Address, split_address
-from chaosctl.services.servers.system import Options, Refused, ServerNode, System
+from chaosctl.services.servers.queries import RedisQuery
+from chaosctl.services.servers.system import Refused, ServerNode, System, SystemOptions
 
 if TYPE_CHECKING:
     from redis import Redis
@@ -31,7 +33,7 @@ DOWN_AFTER_MS = 1500
 FAILOVER_TIMEOUT_MS = 5000
 
 
-class RedisSentinelOptions(Options, frozen=True):
+class RedisSentinelOptions(SystemOptions, frozen=True):
     """How the servers are configured."""
 
     min_replicas_to_write: int = 0
@@ -47,6 +49,7 @@ class RedisSentinel(System):
     drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
     ports = (REDIS_PORT, SENTINEL_PORT)
     workloads = ("g-set", "key-value")
+    queries = ("redis",)
     failure_timeout_s = DOWN_AFTER_MS / 1000
     Options = RedisSentinelOptions
     options: RedisSentinelOptions
@@ -71,7 +74,7 @@ class RedisSentinel(System):
         lines = [
             *_listen_config(node, REDIS_PORT),
             f"dir {node.folder}",
-            f"masterauth {node.password}",
+            f'masterauth "{node.password}"',
             "appendonly yes",
             f"appendfsync {self.options.appendfsync}",
             # Others must reach this server at the address where faults apply, not at the one where it listens.
@@ -99,7 +102,7 @@ class RedisSentinel(System):
             f"sentinel announce-ip {own_address.host}",
             f"sentinel announce-port {own_address.port}",
             f"sentinel monitor {PRIMARY_NAME} {primary.host} {primary.port} {majority}",
-            f"sentinel auth-pass {PRIMARY_NAME} {node.password}",
+            *([f"sentinel auth-pass {PRIMARY_NAME} {node.password}"] if node.password else []),
             f"sentinel down-after-milliseconds {PRIMARY_NAME} {DOWN_AFTER_MS}",
             f"sentinel failover-timeout {PRIMARY_NAME} {FAILOVER_TIMEOUT_MS}",
             # Without these lines, a sentinel may take 10 s to find the replicas.
@@ -157,6 +160,9 @@ class RedisSentinel(System):
     def write(self, client: "_Client", key: int | str, value: int) -> None:
         client.execute("set", key, value)
 
+    def query(self, client: "_Client", query: RedisQuery) -> list[object]:
+        return query.run(partial(client.execute, "execute_command"))
+
 
 class _Client:
     """Connections to a node's sentinel and to the primary that it names."""
@@ -186,6 +192,7 @@ def _listen_config(node: ServerNode, port: int) -> list[str]:
     """Return the address and password settings.
 
     A client can make Redis write to any file. Without a password, any local user could do so with our permissions.
+    Beside an application there is no password, and only the private network keeps others out.
     """
     address = node.listen_address(port)
-    return [f"bind {address.host}", f"port {address.port}", f"requirepass {node.password}"]
+    return [f"bind {address.host}", f"port {address.port}", f'requirepass "{node.password}"', "protected-mode no"]

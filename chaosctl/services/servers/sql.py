@@ -14,6 +14,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Literal, TypeVar
 
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.servers.queries import SqlQuery
 from chaosctl.services.servers.system import Refused, System
 
 T = TypeVar("T")
@@ -25,6 +26,9 @@ Cursor = Any
 WriteKind = Literal["append", "w"]
 MicroOperation = list[Any]
 
+APP_NAME = "app"
+"""The name of the database, and of the user who owns it. That user needs no password, and so may do little else."""
+
 CREATE_TABLES = (
     "CREATE TABLE objects (name int PRIMARY KEY, content text NOT NULL)",
     "CREATE TABLE elements (element int PRIMARY KEY)",
@@ -35,6 +39,7 @@ class SqlSystem(System):
     """A server with transactions. The table `objects` holds lists or registers, and `elements` holds a set."""
 
     workloads: ClassVar[tuple[str, ...]] = ("txn-list-append", "txn-rw-register", "g-set")
+    queries = ("sql",)
     upserts: ClassVar[dict[WriteKind, str]]
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
 
@@ -60,6 +65,9 @@ class SqlSystem(System):
     def read(self, client: DbConnection) -> list[int]:
         """Return all elements of the set."""
         return self._transact(client, _read_elements)
+
+    def query(self, client: DbConnection, query: SqlQuery) -> list[object]:
+        return query.run(client)
 
     def _write_object(self, cursor: Cursor, kind: WriteKind, key: int, value: int) -> None:
         """Append to a list, which is stored as ",1,2", or overwrite a register, which is stored as "2"."""

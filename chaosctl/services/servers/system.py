@@ -5,9 +5,9 @@
         def connect(self): ...                # a client of this node
         def read(self, client, key): ...      # one method per operation of a workload
 
-Each node has an *adapter*, a process of chaosctl that holds one instance of the class. It runs the commands from
-`start`, calls `setup` (first start only), and polls `is_ready`. Then it calls one method for each operation of a
-client, and asks `term_led` whether the node is the leader.
+The adapter of each node holds one instance of the class. It runs the commands from `start`, calls `setup` (first start
+only), and polls `is_ready`. If the server is tested, the adapter then calls one method for each operation of a client,
+and asks `term_led` whether the node is the leader. Beside an application, it calls only `query`.
 
 An operation can end in three ways:
 
@@ -81,7 +81,9 @@ class ServerNode(msgspec.Struct, frozen=True):
     addresses: dict[str, dict[int, str]]
     """For each node and port, the "host:port" through which others reach it, and where faults apply."""
     password: str = ""
-    """Random, the same on all nodes, and masked in results."""
+    """Random, the same on all nodes, and masked in results. Empty beside an application, whose programs need none."""
+    is_tested: bool = True
+    """False beside an application. The server should then start empty, and keep all writes that it acknowledges."""
 
     @property
     def peers(self) -> list[str]:
@@ -114,8 +116,8 @@ class ServerNode(msgspec.Struct, frozen=True):
         return self.listen(port) if node == self.name else self.address(port, node)
 
 
-class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
-    """The options of a system, in `[system.service.options]`."""
+class SystemOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
+    """The options of a system, which a service sets in its table `options`."""
 
 
 class System:
@@ -130,7 +132,9 @@ class System:
     ports: ClassVar[tuple[int, ...]]
     """Ports where a node listens."""
     workloads: ClassVar[tuple[str, ...]] = ()
-    """Supported workloads. The first is the default."""
+    """Supported workloads. The first is the default. Without any, the server can only stand beside an application."""
+    queries: ClassVar[tuple[str, ...]] = ()
+    """The kinds of queries that `query` answers, such as "sql"."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
@@ -141,9 +145,9 @@ class System:
     is_private: ClassVar[bool] = True
     """Whether the nodes get a network of their own. Other users cannot reach it, and it reaches nothing else."""
     defaults: ClassVar[dict[str, str]] = {}
-    """Defaults for `start_timeout` and `network` in `[system.service]`."""
-    Options: ClassVar[type[Options]] = Options
-    """The keys of `[system.service.options]`."""
+    """Defaults for `start_timeout` and `network` of a service, if it is tested or has several nodes."""
+    Options: ClassVar[type[SystemOptions]] = SystemOptions
+    """The keys of the service's table `options`."""
     minimum_versions: ClassVar[dict[str, str]] = {}
     """Options that older servers lack, each with the first version that has it."""
     max_clients: ClassVar[int] = 64
@@ -182,6 +186,10 @@ class System:
         """Return the term in which this node leads; None if it does not. Later leaders have higher terms."""
         raise NotImplementedError
 
+    def query(self, client: Any, query: Any) -> list[object]:
+        """Return the values of a query in `[expect]`. queries.py has a type for each kind in `queries`."""
+        raise NotImplementedError
+
     # How the adapter finds and interprets operations. Only HTTP services override these.
 
     def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
@@ -200,10 +208,6 @@ class System:
     def is_read_only(self, operation: str) -> bool:
         """Return whether an operation changes nothing, so that it may count as failed if its result is unknown."""
         return operation in READ_ONLY_OPERATIONS
-
-    def query(self, client: Any, source: Any, answer: str) -> list[Any]:
-        """Return the values of a query in `[expect]`. Only the services of an application implement this."""
-        raise NotImplementedError
 
     # What chaosctl asks before a run.
 
@@ -268,7 +272,7 @@ def load_system(kind: str) -> type[System]:
     system: type[System] = load_user_object(kind, "class that derives from System", _is_system)
     for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
         declared = getattr(system, name, None)
-        if not declared or not isinstance(declared, tuple):
+        if not isinstance(declared, tuple) or not getattr(system, "ports", None):
             raise BadInput(f"{kind}: {system.__name__} needs `{name}`, a tuple such as {example}.")
     return system
 

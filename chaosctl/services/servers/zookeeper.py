@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, ClassVar, NamedTuple
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.system import Options, Refused, System
+from chaosctl.services.servers.system import Refused, System, SystemOptions
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
@@ -47,7 +47,7 @@ class Sessions(NamedTuple):
     writes: "KazooClient"
 
 
-class ZooKeeperOptions(Options, frozen=True):
+class ZooKeeperOptions(SystemOptions, frozen=True):
     """How clients read."""
 
     sync: bool = False

@@ -24,7 +24,9 @@ from chaosctl.services.traffic.stream import ByteStream, Parser, Parsing, Unread
 PARSERS: dict[str, type[Parser]] = {
     "postgresql": PostgreSqlParser,
     "mariadb": MariaDbParser,
+    "galera": MariaDbParser,
     "redis": RedisParser,
+    "redis-sentinel": RedisParser,
     "rabbitmq": AmqpParser,
 }
 

@@ -7,9 +7,10 @@ import subprocess
 
 import pytest
 
-from chaosctl.services.backends.launch import create_server, is_serving, load_server
+from chaosctl.services.backends.launch import BackendServer
 from chaosctl.services.linux import programs
 from chaosctl.services.linux.process_tree import signal_tree
+from chaosctl.services.servers.system import load_system
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 
@@ -17,7 +18,7 @@ from tests.waiting import wait_until
 def need(*kinds):
     """Skip the test if a server or its driver is missing. Fail instead if CHAOSCTL_SERVERS is "required"."""
     for kind in kinds:
-        if missing := load_server(kind).install_command():
+        if missing := load_system(kind).install_command():
             if os.environ.get("CHAOSCTL_SERVERS") == "required":
                 pytest.fail(f"{missing} (or: make servers)")
             pytest.skip(missing)
@@ -37,11 +38,11 @@ def server(request, tmp_path_factory):
     need(kind)
     folder = tmp_path_factory.mktemp(kind) / "data"
     address = f"@:chaosctl-test-{secrets.token_hex(6)}"  # An abstract Unix socket, which needs no file.
-    database = create_server(kind, folder, address)
-    (command,) = database.start()
+    database = BackendServer(kind, folder, address)
+    command = database.command()
     process = subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL)
     try:
-        wait_until(lambda: is_serving(database))
+        wait_until(database.is_serving)
         yield f"{kind}:{address}"
     finally:
         signal_tree(process.pid, signal.SIGKILL)

@@ -3,7 +3,7 @@
 import subprocess
 from contextlib import contextmanager
 
-from chaosctl.services.backends.launch import create_server, is_serving
+from chaosctl.services.backends.launch import BackendServer
 from tests.services.backends.conftest import need
 from tests.waiting import wait_until
 
@@ -14,13 +14,13 @@ class RedisProcess:
     def __init__(self, folder, sync):
         self.folder = folder
         self.process = None
-        self._backend = create_server("redis", folder, str(folder), sync=sync)
+        self._backend = BackendServer("redis", folder, str(folder), {"sync": sync})
 
     def start(self):
         """Start the server, and wait until it answers."""
-        (command,) = self._backend.start()
+        command = self._backend.command()
         self.process = subprocess.Popen(command, cwd=self.folder, stderr=subprocess.DEVNULL)
-        wait_until(lambda: is_serving(self._backend))
+        wait_until(self._backend.is_serving)
 
     def kill(self):
         if self.process is not None:

@@ -18,8 +18,8 @@ from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ServerLink
 from chaosctl.services.backends.dialect import load_dialect
-from chaosctl.services.backends.postgresql_server import MAX_PREPARED_TRANSACTIONS
 from chaosctl.services.backends.sql import SqlDatabase
+from chaosctl.services.servers.postgresql import MAX_PREPARED_TRANSACTIONS
 from tests.conftest import HANG_TIMEOUT_S
 from tests.services.backends.fake_node import NODE_ID, Disk, FakeIncarnation, running_node
 

@@ -5,10 +5,10 @@ still templates, with placeholders such as `{listen:8080}` or `{key}`.
 """
 
 from chaosctl.services.adapter.http.exchange import RequestTemplate
-from chaosctl.services.servers.system import Options
+from chaosctl.services.servers.system import SystemOptions
 
 
-class HttpOptions(Options, frozen=True):
+class HttpOptions(SystemOptions, frozen=True):
     """The keys of `ServiceTable` for one node, and what the runner adds."""
 
     ready: str

@@ -1,0 +1,89 @@
+"""Redis: a single server for an application, or the message broker of a pattern. To test Redis, see redis_sentinel.py.
+
+By default Redis only takes occasional snapshots, so a crash loses acknowledged messages. With an append-only file it
+writes before it answers, and syncs every second or every time (Redis manual, "Redis persistence").
+"""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, ClassVar
+
+from chaosctl.node.pattern import BrokerSync
+from chaosctl.services.linux.programs import find_program
+from chaosctl.services.servers.queries import RedisQuery
+from chaosctl.services.servers.system import System, SystemOptions
+
+if TYPE_CHECKING:
+    from redis import Connection
+
+PORT = 6379
+
+SOCKET_FILE = "redis.sock"
+"""The Unix socket of a pattern's broker, in its data folder."""
+
+PERSISTENCE_FLAGS: dict[BrokerSync, tuple[str, ...]] = {
+    "default": ("--appendonly", "no"),
+    "everysec": ("--appendonly", "yes", "--appendfsync", "everysec"),
+    "always": ("--appendonly", "yes", "--appendfsync", "always"),
+}
+
+DURABILITY_PROMISES: dict[BrokerSync, str] = {
+    "default": "snapshots alone (RDB): acknowledged from memory",
+    "everysec": "append-only file: written before it is acknowledged, fsync every second",
+    "always": "append-only file: written, with an fsync, before it is acknowledged",
+}
+"""What Redis has done with a message before it acknowledges the message."""
+
+
+class RedisOptions(SystemOptions, frozen=True):
+    """The persistence policy."""
+
+    sync: BrokerSync = "always"
+    """When the server syncs its append-only file. `default`: it has no such file, and takes only snapshots."""
+
+
+class Redis(System):
+    """A single server, only beside your programs. They reach it as `redis://{broker:6379}`."""
+
+    programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
+    drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
+    ports = (PORT,)
+    queries = ("redis",)
+    is_cluster = False
+    Options = RedisOptions
+    options: RedisOptions
+
+    def start(self) -> list[list[str]]:
+        host, port = self.node.listen_address(PORT)
+        # Protected mode would refuse programs that have an IP address of their own, as with packets.
+        network_flags = ["--bind", host, "--port", str(port), "--protected-mode", "no"]
+        snapshot_flags = [] if self.options.sync == "default" else ["--save", ""]
+        return [[*_server_command(Path(self.node.folder), self.options), *network_flags, *snapshot_flags]]
+
+    @staticmethod
+    def start_for_pattern(folder: Path, _address: str, options: RedisOptions) -> list[str]:
+        """Return the command of a server that listens only at SOCKET_FILE, which Redis creates in `folder`."""
+        folder.mkdir(parents=True, mode=0o700, exist_ok=True)
+        socket_flags = ["--port", "0", "--unixsocket", SOCKET_FILE, "--unixsocketperm", "700"]  # Port 0: no TCP.
+        return [*_server_command(folder, options), *socket_flags, "--logfile", "/dev/stderr"]
+
+    def connect(self) -> "Connection":
+        from redis import Connection  # noqa: PLC0415 - an optional dependency.
+
+        host, port = self.node.listen_address(PORT)
+        client = Connection(host=host, port=port, socket_timeout=self.timeout)
+        client.connect()
+        return client
+
+    def is_ready(self, client: "Connection") -> bool:
+        return bool(self.query(client, RedisQuery(["DBSIZE"])))  # Fails while Redis loads its data.
+
+    def query(self, client: "Connection", query: RedisQuery) -> list[object]:
+        def execute(*words: str) -> object:
+            client.send_command(*words)
+            return client.read_response()
+
+        return query.run(execute)
+
+
+def _server_command(folder: Path, options: RedisOptions) -> list[str]:
+    return [find_program("redis-server"), "--dir", str(folder), *PERSISTENCE_FLAGS[options.sync]]
