@@ -7,13 +7,14 @@ says how far it got. Each runtime is imported only when it is used, which shorte
 import gc
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
+from typing import TYPE_CHECKING
 
 import trio
 
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
-from chaosctl.runner.assembly import assemble
+from chaosctl.runner.assembly import Site, assemble
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.event_limit import max_events_per_s
 from chaosctl.runner.interrupts import Interrupts
@@ -21,9 +22,11 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.journal import record_limit
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
-from chaosctl.runner.subjects.machine import connect_service, mount_disks
 from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
+
+if TYPE_CHECKING:
+    from chaosctl.runner.drivers.trials import Search
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 
@@ -35,7 +38,7 @@ Main = Callable[[Conductor], Awaitable[None]]
 
 
 def host_on_processes(
-    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, slowdown: float
+    main: Main, plan: Plan, folder: RunFolder, recorder: Recorder, status: RunStatus, search: "Search | None"
 ) -> None:
     """Run `main` on real processes and update `status`. No process outlives the call."""
     from chaosctl.runner.runtimes.processes import Processes
@@ -43,34 +46,26 @@ def host_on_processes(
 
     garbage_collector.set_threshold(garbage_collector.THRESHOLD)
     interrupts = Interrupts(status)
-    # A service may write hundreds of megabytes, so its data is removed after the run.
-    service_nodes = plan.subject.nodes if plan.experiment.system.has_services else ()
+    nodes_to_clear = () if plan.subject.leaves_data else plan.subject.nodes
 
-    # `supervisor`, `carrier` and `why_no_power_cut` come from the `with` below, which must surround `trio.run`.
+    # `supervisor` and `deploy` come from the `with` below, which must surround `trio.run`.
     async def root_task() -> None:
         with interrupts.cancellable():
-            async with Processes(supervisor, slowdown=slowdown) as runtime, trio.open_nursery() as nursery:
-                conductor = assemble(
-                    plan, runtime, recorder, folder, origin_ns=runtime.origin_ns, why_no_power_cut=why_no_power_cut
-                )
-                if carrier is not None:  # The TCP proxy or packet switch between services.
-                    network = conductor.router.network
-                    report = conductor.journal.reached_past_network
-                    traffic = conductor.router.traffic
-                    nursery.start_soon(carrier.carry, network, runtime, runtime.root_pids, report, traffic)
+            async with Processes(supervisor, slowdown=folder.slowdown) as runtime, trio.open_nursery() as nursery:
+                conductor = assemble(plan, runtime, recorder, Site(folder, runtime.origin_ns, deploy), search)
+                nursery.start_soon(conductor.deployment.carry_traffic, runtime)
                 await _run_and_update_status(main, conductor, status)
                 nursery.cancel_scope.cancel()
 
     try:
         with (
             interrupts,
-            mount_disks(plan, folder) as why_no_power_cut,
-            connect_service(plan, folder) as carrier,
-            Supervisor(folder.path, service_nodes) as supervisor,
+            plan.subject.install(folder.data_directory, plan.seed) as deploy,
+            Supervisor(folder.path, nodes_to_clear) as supervisor,
         ):
             trio.run(root_task, strict_exception_groups=True)
     finally:
-        remove_data(folder.path, service_nodes)
+        remove_data(folder.path, nodes_to_clear)
 
 
 def host_recorded_simulation(main: Main, plan: Plan, recorder: Recorder, status: RunStatus) -> None:

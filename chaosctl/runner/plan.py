@@ -16,8 +16,9 @@ from chaosctl.analysis.verdict.machine import SCRIPT_ORDER_KEY
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import load_workload
+from chaosctl.runner.recording.lateness import TimeLimit, Tolerance
 from chaosctl.runner.subjects import subject_of
-from chaosctl.runner.subjects.subject import Subject, TimeLimit
+from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.units import to_ns
@@ -71,21 +72,14 @@ class Plan:
     # How fast the machine must be.
 
     @property
-    def shortest_timeout(self) -> TimeLimit:
-        """The shortest timeout of any client or node."""
-        return min([TimeLimit(self.experiment.workload.timeout, "workload.timeout"), *self.subject.node_timeouts()])
-
-    @property
-    def max_harmless_stall(self) -> TimeLimit:
-        """How long a process may lack a CPU before that can change the outcome."""
-        if self.subject.can_run_slower and self.experiment.workload.script:
-            return min(self.shortest_timeout, TimeLimit(MAX_SCRIPT_STALL_S, SCRIPT_ORDER_KEY))
-        return self.shortest_timeout
-
-    @property
-    def latency_s(self) -> float:
-        """The mean latency of links; at least 1 ms, which timers on real processes need."""
-        return typical_s(self.experiment.network.latency)
+    def tolerance(self) -> Tolerance:
+        workload = self.experiment.workload
+        can_run_slower = self.subject.can_run_slower
+        timeout = min([TimeLimit(workload.timeout, "workload.timeout"), *self.subject.node_timeouts()])
+        stall = timeout
+        if can_run_slower and workload.script:
+            stall = min(timeout, TimeLimit(MAX_SCRIPT_STALL_S, SCRIPT_ORDER_KEY))
+        return Tolerance(timeout, stall, typical_s(self.experiment.network.latency), can_run_slower)
 
     # What checks and metrics need to know.
 
@@ -94,7 +88,7 @@ class Plan:
         experiment = self.experiment
         subject = self.subject
         workload = experiment.workload
-        leader_event, stepped_down_event = subject.leader_events
+        leader_event, stepped_down_event = subject.leader_events()
         info = RunInfo(
             experiment=experiment.name,
             nodes=subject.nodes,

@@ -1,24 +1,30 @@
-"""Waits for a system to serve again after a fault, by asking it until it does or the timeout is over.
+"""Waits for a system to serve again after a fault, and records the waits that were slow or failed.
 
 Usually the workload has already shown that the system recovered (see `health.py`), and there is no wait. Otherwise
-clients send *probes*: extra operations of the workload, with exponential backoff.
+clients send probes, with exponential backoff. Each *round* sends a probe on every route that has not shown its recovery
+yet, and waits for the outcomes.
 
-A *route* is one kind of operation through one node, such as writes through n2. Each *round* sends a probe on every
-route that has not shown its recovery yet, and waits for the outcomes.
+A run has several waits, and each may take `recovery_timeout`. Once one of them has timed out, the others get no time at
+all. So a broken system costs one timeout, and not one for each wait.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, cycle
 from random import Random
 
-import msgspec
 from msgspec.structs import replace
 
+from chaosctl.analysis.history.event_types.runner import NotRecovered, RecoveredLate
 from chaosctl.analysis.history.records import NOT_SENT, UnservedOperation
+from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.health import MIN_ANSWERS, Health, Route
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation, Outcome, Workload
-from chaosctl.support.units import NS_PER_MS
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_DRAWS = 100
 """The workload chooses its operations at random. To get one of a certain kind, we draw at most this many."""
@@ -41,30 +47,159 @@ MAX_PAUSE_NS = 250 * NS_PER_MS
 PERMANENT_ERRORS = frozenset({"not-supported", "malformed"})
 """Retrying does not help against these."""
 
+READ_BACK_INTERVAL_NS = NS_PER_S
+"""How long the runner waits for a full recovery before it reads the data back again."""
 
-class Recovery(msgspec.Struct, frozen=True):
-    """Probes the system until it recovers. Each method returns the routes that still fail after `timeout_ns`."""
+SHED_AFTER_NS = 3 * NS_PER_S
+"""If a node still fails an operation this long after a fault, the workload stops sending it that operation.
+
+The node then gets only probes. Under the full load, an overloaded node might never catch up, and would look broken.
+"""
+
+PARALLEL_PROBES = 4
+"""Probes that are sent at the same moment. More would overflow Python's listen queue, which holds 5."""
+
+MIN_REPORTED_WAIT_NS = NS_PER_S
+"""A recovery that takes less is not worth a remark in the report."""
+
+Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
+"""Takes a timeout in ns, and returns the operations that still fail after it."""
+
+
+@dataclass
+class Recovery:
+    """The recovery of every subject and driver. They differ only in the `Wait` by which they see that all is well."""
 
     health: Health
     clients: Clients
     workload: Workload
+    members: Members
+    journal: Journal
+    clock: RunClock
     random: Random
-    now_ns: Callable[[], int]
-    finish_round: Callable[[int], Awaitable[None]]
-    """Ends a round: sleeps for the given nanoseconds, then until all probes have ended."""
+    timeout_ns: int
+
+    after_each_fault: list[Callable[[int, int], Awaitable[list[UnservedOperation]]]] = field(default_factory=list)
+    """What `after_fault` waits for once the system answers: each is a `Wait` that first takes the end of the fault."""
+    has_needed_restart: bool = False
+    """Whether `wait_or_restart` has ever timed out."""
+    _has_given_up: bool = False
+
+    # How long to wait, and what to record.
+
+    async def wait(self, wait: Wait) -> bool:
+        """Call `wait`, and return whether the system recovered. Give up for good at a timeout, or a lost node."""
+        if self.members.has_lost_node:
+            self._has_given_up = True
+        if self._has_given_up:
+            await wait(0)  # It may send the final reads, which go out once even now.
+            return False
+
+        since_ns = self.clock.now_ns()
+        unserved = await wait(self.timeout_ns)
+        if unserved:
+            self._has_given_up = True
+            self.journal.event(NotRecovered, since_ns=since_ns, timeout_ns=self.timeout_ns, unserved=unserved)
+            return False
+
+        waited_ns = self.clock.now_ns() - since_ns
+        if waited_ns >= MIN_REPORTED_WAIT_NS:
+            self.journal.event(RecoveredLate, waited_ns=waited_ns)
+        return not self.members.has_lost_node
+
+    async def wait_or_restart(
+        self, wait: Wait, timeout_ns: int, restart: Callable[[], Awaitable[bool]]
+    ) -> list[UnservedOperation]:
+        """Call `wait`, and return what still fails. Instead of giving up then, call `restart`, which says if it helped.
+
+        Only the first outage is recorded, because it decides the verdict.
+        """
+        since_ns = self.clock.now_ns()
+        unserved = await wait(timeout_ns)
+        if not unserved:
+            return []
+
+        until_ns = self.clock.now_ns()
+        if await restart():
+            # Effects may be missing only because a queue retries slowly, which is no bug. A restart would not speed
+            # that up, so here a program was really stuck. `is_required` lets the check blame the application.
+            unserved = [replace(failure, is_required=True) for failure in unserved]
+        if not self.has_needed_restart:
+            self.journal.event(
+                NotRecovered, since_ns=since_ns, until_ns=until_ns, timeout_ns=timeout_ns, unserved=unserved
+            )
+        self.has_needed_restart = True
+        return unserved
+
+    # Between two faults, while the workload goes on.
+
+    async def after_fault(self) -> bool:
+        """Return whether the system serves again in time. Ends `Workload.is_holding` in either case."""
+        fault_end_ns = self.clock.now_ns()
+
+        def should_shed(operation: Invocation, node: str) -> bool:
+            is_overdue = self.clock.now_ns() > fault_end_ns + SHED_AFTER_NS
+            return is_overdue and self.health.is_failing(operation, node)
+
+        self.clients.shed_filter = should_shed
+        has_recovered = await self.wait(self._wait_under_load)
+        for wait in self.after_each_fault:
+            has_recovered = has_recovered and await self.wait(partial(wait, fault_end_ns))
+        self.workload.is_holding = False
+        self.clients.shed_filter = None
+        return has_recovered
+
+    async def _wait_under_load(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait for answers, read the data back, then wait until everything works."""
+        await self.finish_earlier_operations()
+        await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
+        if self.members.has_lost_node:
+            return []  # A node has exited for good. `wait` sees that too, and returns False.
+
+        deadline_ns = self.clock.now_ns() + timeout_ns
+        if unserved := await self._probe(self._silent_routes, timeout_ns, self.finish_probes, may_write=True):
+            return unserved
+
+        # Reading back also releases the locks. A delayed request may take a lock again afterwards, and that lock would
+        # block the recovery. So we read back again for as long as something fails.
+        while True:
+            await self._read_back(deadline_ns)
+            self.workload.is_holding = False
+            unproven = self.health.unproven_routes
+            unserved = await self._probe(unproven, READ_BACK_INTERVAL_NS, self.finish_probes, may_write=True)
+            if not unserved or self.clock.now_ns() >= deadline_ns:
+                return unserved
+
+    def _silent_routes(self) -> list[Route]:
+        """Return the routes that lack answers, even refusals. Those of `Workload.held_back` must wait."""
+        routes = (route for route in self.health.unproven_routes() if route.kind not in self.workload.held_back)
+        return [route for route in routes if self.health.routes[route].answer_count < MIN_ANSWERS]
+
+    async def _read_back(self, deadline_ns: int) -> None:
+        """Send `Workload.read_back` to the nodes that serve: a few at a time, and all at once after the deadline."""
+        nodes = self.health.serving_nodes() or self.workload.nodes
+        for operation, node in zip(self.workload.read_back(), cycle(nodes)):
+            self.clients.send_probe(operation, node)
+            await self.clock.wait_while(
+                lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns
+            )
+        await self.finish_probes()
+
+    async def finish_probes(self, pause_ns: int = 0) -> None:
+        """Pause, then wait until the probes have ended, whatever the workload sends."""
+        await self.clock.sleep(pause_ns)
+        await self.clock.wait_while(lambda: self.clients.pending_probes > 0)
+
+    async def finish_earlier_operations(self) -> None:
+        """Wait until all operations that are pending now have ended. Newer ones do not prolong the wait."""
+        now_ns = self.clock.now_ns()
+        await self.clock.wait_while(lambda: self.clients.has_pending_since(now_ns))
+
+    # After the workload has stopped. Each public method is a `Wait`.
 
     async def wait_for_all(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until the system serves everything again. The probes change its data."""
-        return await self._probe(self.health.unproven_routes, timeout_ns, may_write=True)
-
-    async def wait_for_answers(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait until operations get answers, even if these are refusals. Send none of `Workload.held_back`."""
-
-        def silent_routes() -> list[Route]:
-            routes = (route for route in self.health.unproven_routes() if route.kind not in self.workload.held_back)
-            return [route for route in routes if self.health.routes[route].answer_count < MIN_ANSWERS]
-
-        return await self._probe(silent_routes, timeout_ns, may_write=True)
+        return await self._probe(self.health.unproven_routes, timeout_ns, self._finish_all, may_write=True)
 
     async def wait_for_reads(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until the reads that fail are served again. Send only reads, since a write could hide lost data."""
@@ -73,25 +208,25 @@ class Recovery(msgspec.Struct, frozen=True):
             reads = (route for route in self.health.unproven_routes() if route.kind in self.workload.idempotent)
             return [route for route in reads if self.health.routes[route].failure]
 
-        return await self._probe(failing_reads, timeout_ns, may_write=False)
+        return await self._probe(failing_reads, timeout_ns, self._finish_all, may_write=False)
 
     async def read_finally(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Send the *final reads*, which show what data the system has kept, and repeat those that get no answer.
+        """Send the final reads, and repeat those that get no answer.
 
         Each answer starts the timeout again, so a slow system with much data can finish.
         """
         pending = self.workload.final()
         pauses = _backoff()
-        deadline_ns = self.now_ns() + timeout_ns
+        deadline_ns = self.clock.now_ns() + timeout_ns
         while pending:
             answers_before = self.clients.tally.final_answers
             self.clients.send_final_reads([self._redirect_to_leader(read) for read in pending])
-            await self.finish_round(next(pauses))
+            await self._finish_all(next(pauses))
             pending = self.clients.final_reads.unanswered
             if self.clients.tally.final_answers > answers_before:
-                deadline_ns = self.now_ns() + timeout_ns
+                deadline_ns = self.clock.now_ns() + timeout_ns
                 pauses = _backoff()
-            elif self.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
+            elif self.clock.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
                 break
 
         return self._describe_unanswered(pending)
@@ -104,17 +239,29 @@ class Recovery(msgspec.Struct, frozen=True):
         # `Health` counts a refusal as an answer, so it knows of no failure. But the data is still unread.
         return [UnservedOperation(route.node, route.kind, "refused", is_final=True) for route in routes]
 
+    async def _finish_all(self, pause_ns: int) -> None:
+        """Pause, then wait until all operations have ended. Their timeouts bound the wait."""
+        await self.clock.sleep(pause_ns)
+        await self.clock.wait_while(lambda: not self.clients.is_idle)
+
+    # Probing.
+
     async def _probe(
-        self, find_pending: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool
+        self,
+        find_pending: Callable[[], list[Route]],
+        timeout_ns: int,
+        finish_round: Callable[[int], Awaitable[None]],
+        *,
+        may_write: bool,
     ) -> list[UnservedOperation]:
         """Send rounds of probes until no route is pending or the time is over. Return how the rest fail."""
-        deadline_ns = self.now_ns() + timeout_ns
+        deadline_ns = self.clock.now_ns() + timeout_ns
         pauses = _backoff()
         is_solo_round = chain([False] * PARALLEL_ROUNDS, cycle([True, False]))
 
         self.health.is_probing = True
         pending = find_pending()
-        while pending and self.now_ns() < deadline_ns:
+        while pending and self.clock.now_ns() < deadline_ns:
             # If the leader has changed, only a probe through another node can find the new one.
             routes = list(dict.fromkeys([*pending, *self.health.routes_to_new_leader(pending)]))
             self.random.shuffle(routes)
@@ -122,7 +269,7 @@ class Recovery(msgspec.Struct, frozen=True):
                 routes = routes[:1]
             for route in routes:
                 self._send_probe(route, may_write=may_write)
-            await self.finish_round(next(pauses))
+            await finish_round(next(pauses))
             pending = find_pending()
         self.health.is_probing = False
         return self._describe_failures(pending)

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -19,12 +20,14 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.runner.conductor import Conductor
-from chaosctl.runner.drivers.trials import Search, Trials
 from chaosctl.runner.hosting import host_on_processes, host_recorded_simulation, host_simulation_in_memory
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.support.errors import require_linux
+
+if TYPE_CHECKING:
+    from chaosctl.runner.drivers.trials import Search
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""
@@ -35,13 +38,13 @@ def run_on_processes(
     results_folder: Path,
     watch: Watcher | None = None,
     slowdown: float = 1.0,
-    search: Search = Trials.run_file,
+    search: "Search | None" = None,
 ) -> RunResult:
     """Run a plan on real processes, and write it to a new folder below `results_folder`.
 
-    One second of run time takes `slowdown` real seconds. If the plan has trials, which are faults that each hit one
-    request, `search` chooses them. Raises MissingRequirement if this machine lacks a program or a permission, and
-    RunError if the run cannot finish.
+    One second of run time takes `slowdown` real seconds. If the plan has trials, `search` may choose them in place of
+    the file. Raises MissingRequirement if this machine lacks a program or a permission, and RunError if the run
+    cannot finish.
     """
     plan.experiment.code.activate()
     require_linux()
@@ -50,7 +53,7 @@ def run_on_processes(
     recorder = Recorder.to_folder(folder.path)
     status = RunStatus()
     with folder.saving_on_error(recorder, status):
-        host_on_processes(partial(conduct, watch=watch, search=search), plan, folder, recorder, status, slowdown)
+        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, status, search)
         return _conclude(plan, folder, recorder, status)
 
 
@@ -75,14 +78,14 @@ def run_in_simulation(
         return _conclude(plan, folder, recorder, status)
 
 
-async def conduct(conductor: Conductor, watch: Watcher | None = None, search: Search = Trials.run_file) -> None:
+async def conduct(conductor: Conductor, watch: Watcher | None = None) -> None:
     """Take a run through its phases, which `conductor.py` describes."""
     async with trio.open_nursery() as nursery:
         if watch is not None:
             nursery.start_soon(watch, conductor)
         with closing(conductor):
             await conductor.start()
-            await conductor.run_load_and_faults(search)
+            await conductor.run_load_and_faults()
             await conductor.run_grace_period()
             await conductor.wait_for_reads()
             await conductor.send_final_reads()

@@ -28,7 +28,7 @@ def run_slow_enough(
         return run_on_processes(plan, results_folder, watch)
 
     node_count = len(plan.subject.nodes)
-    slowdown = choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, node_count)
+    slowdown = choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, node_count)
     if slowdown > 1:
         why = "This machine is busy" if node_count <= MANY_NODES else f"{node_count} nodes share this machine"
         notify(f"{why}: running {slowdown:g} times slower.")

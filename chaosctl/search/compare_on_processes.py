@@ -61,4 +61,4 @@ def _run_jobs(comparison: Comparison, folder: Path, jobs: Iterable[ColumnJob], *
 
 def _slowdown_for_plan(plan: Plan) -> float:
     """Return the slowdown that a plan would get if it ran alone."""
-    return choose_slowdown(plan.max_harmless_stall.seconds, plan.latency_s, len(plan.subject.nodes))
+    return choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, len(plan.subject.nodes))

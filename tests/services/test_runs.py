@@ -211,7 +211,7 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
     ],
 )
 def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, operation, message):
-    monkeypatch.setattr("chaosctl.runner.subjects.preflight.READ_RETRY_S", 0)
+    monkeypatch.setattr("chaosctl.runner.preflight.READ_RETRY_S", 0)
     (tmp_path / "store.py").write_text(WRAPPING_STORE)
     (tmp_path / "store.toml").write_text(WRAPPING_EXPERIMENT)
     with pytest.raises(RunError, match=message):

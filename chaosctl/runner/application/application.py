@@ -1,18 +1,14 @@
 """Watches the effects of an application: before the run, after each fault, and at the end.
 
-An *application* is a system of several services, such as a shop with its workers, database and message broker.
-An *effect* is something that a request must cause, such as a row in the table of payments. The experiment file gives a
-query for each. A *reading* is the result of all these queries, and a *trace* joins the request with one ID to the
-effects with that ID. A request has reached an *outcome* once it has all the effects of one correct way to end.
+The experiment file gives a query for each effect. A *reading* is the result of all these queries, and a *trace* joins
+the request with one ID to the effects with that ID. A request has reached an *outcome* once it has all the effects of
+one correct way to end.
 
 This module only waits and records. The check `effects` judges the last reading.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-
-import msgspec
 
 from chaosctl.analysis.history.effects import (
     Contract,
@@ -26,15 +22,12 @@ from chaosctl.analysis.history.effects import (
 from chaosctl.analysis.history.event_types.runner import Died
 from chaosctl.analysis.history.records import Operation, UnservedOperation
 from chaosctl.experiment.model import Experiment
-from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.application.final_wait import FinalWait
 from chaosctl.runner.application.queries import Queries
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.delays import Stall
-from chaosctl.runner.workloads.clients import Clients
-from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
@@ -53,13 +46,14 @@ One or two exits are normal. For example, a worker may fail until another progra
 class Application:
     """Follows the requests of clients, and waits for their effects."""
 
-    plan: Plan
+    experiment: Experiment
+    workload: Workload
     queries: Queries
-    clients: Clients
     journal: Journal
     clock: RunClock
-    finish_operations: Callable[[], Awaitable[None]]
-    """Waits until all operations that were sent have ended."""
+    settle_ns: int
+    """How long readings must stay the same to count as final."""
+    timeout_ns: int
     traces: list[Trace] = field(default_factory=list)
     """What `refresh` has read last."""
     never_stored: list[str] = field(default_factory=list)
@@ -67,28 +61,13 @@ class Application:
     _attempts: list[RequestAttempt] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self._contracts = contracts_of(self.plan.experiment)
-        self._settle_ns = to_ns(self.plan.settle_s)  # How long readings must stay the same to count as final.
-        self._timeout_ns = to_ns(self.plan.recovery_timeout_s)
-        self._deadline_ns = to_ns(self.plan.experiment.expect.deadline or 0)  # The time allowed for effects, or 0.
+        self._contracts = contracts_of(self.experiment)
+        self._deadline_ns = to_ns(self.experiment.expect.deadline or 0)  # The time allowed for effects, or 0.
 
     def saw_outcome(self, invocation: Invocation, _node: str, sent_ns: int, row: Operation) -> None:
         if not self.journal.has_begun:
             sent_ns = 0  # The history shows the operations of the preflight at time 0.
         self._attempts.append(RequestAttempt(invocation.value, sent_ns, row))
-
-    async def preflight(self) -> None:
-        """Try each query and operation without faults. Raises RunError, so that a wrong file never gets a verdict."""
-        await self.queries.ignore_existing_ids()
-        system = self.plan.experiment.system
-        for name, service in system.services.items():
-            for operation in service.operations:
-                file_key = ".".join((*system.path_of(name), "operations", operation))
-                await self._succeed_once(operation, file_key)
-        await self._wait_for_first_effects()
-        reading = await self.queries.read()
-        if reading.error:
-            raise RunError(reading.error)
 
     async def wait_for_new_effects(self, since_ns: int, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until operations that were sent after a fault have effects, and return what is missing at the timeout.
@@ -96,9 +75,9 @@ class Application:
         An application may answer requests while its worker is stuck. Without this wait, a later crash could restart
         that worker and hide the problem.
         """
-        self.plan.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
+        self.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
         problem = await self._wait_for_outcomes(since_ns, max(timeout_ns, self._deadline_ns))
-        self.plan.workload.is_holding = False
+        self.workload.is_holding = False
         if problem is None:
             return []
         # Reads in a report as: The application did not serve new operations completely.
@@ -132,7 +111,7 @@ class Application:
     async def read_finally(self) -> None:
         """Wait until the application has finished its work or the time is up, and record the last reading."""
         since_ns = self.clock.now_ns()
-        wait = FinalWait(since_ns, self._settle_ns, self._timeout_ns, self._deadline_ns)
+        wait = FinalWait(since_ns, self.settle_ns, self.timeout_ns, self._deadline_ns)
         while True:
             asked_ns = self.clock.now_ns()
             reading = await self.queries.read()
@@ -149,46 +128,32 @@ class Application:
         stalls = self.journal.runtime.peek_stalls()
         return [Stall(stall.start_ns - self.journal.zero_ns, stall.length_ns) for stall in stalls]
 
-    async def _succeed_once(self, operation: str, file_key: str) -> None:
-        """Repeat an operation until it succeeds. Otherwise raise a RunError that names its key in the file."""
-        deadline_ns = self.clock.now_ns() + self._timeout_ns
-        while True:
-            invocation = self.plan.workload.scripted(operation, None)
-            self.clients.send_scripted(msgspec.structs.replace(invocation, extra={"preflight": {}}))
-            await self.finish_operations()
-            error = self._attempts[-1].row.error
-            if not error:
-                return
-            if error[0] == error_name(ErrorCode.NOT_SUPPORTED) or self.clock.now_ns() >= deadline_ns:
-                why = "no answer within workload.timeout" if error[0] == "net-timeout" else error[-1]
-                raise RunError(f"{file_key}: {why}")
-            await self.clock.sleep(READ_INTERVAL_NS)
-
-    async def _wait_for_first_effects(self) -> None:
-        """Wait for the effects of the preflight's requests.
+    async def wait_for_first_effects(self) -> None:
+        """Wait for the effects of the preflight's requests, then try all queries.
 
         Raises RunError at the timeout, or earlier if waiting is pointless: no work is pending, or a program keeps
         exiting.
         """
         since_ns = self.clock.now_ns()
-        wait = FinalWait(since_ns, self._settle_ns, self._timeout_ns, self._deadline_ns)
+        wait = FinalWait(since_ns, self.settle_ns, self.timeout_ns, self._deadline_ns)
+        nodes = self.experiment.system.node_names()
         earlier_problems = self.journal.problems.copy()
         while problem := await self._wait_for_outcomes(since_ns=0, timeout_ns=READ_INTERVAL_NS):
             now_ns = self.clock.now_ns()
             waited_ns = now_ns - since_ns
             new_problems = self.journal.problems - earlier_problems
-            most_exits, failing_node = max(
-                (new_problems[node, Died.event_name()], node) for node in self.plan.subject.nodes
-            )
+            most_exits, failing_node = max((new_problems[node, Died.event_name()], node) for node in nodes)
 
-            keeps_exiting = most_exits >= MAX_EARLY_EXITS and waited_ns >= self._settle_ns
+            keeps_exiting = most_exits >= MAX_EARLY_EXITS and waited_ns >= self.settle_ns
             # Only "idle" matters here, and for that it is enough to say that at least one request lacks an effect.
             is_idle = wait.add_reading(await self.queries.read(), incomplete=1, now_ns=now_ns) == "idle"
-            is_overdue = waited_ns >= max(self._timeout_ns, self._deadline_ns)
+            is_overdue = waited_ns >= max(self.timeout_ns, self._deadline_ns)
             if keeps_exiting or is_idle or is_overdue:
                 raise _no_first_effects(
                     problem, waited_ns, is_idle=is_idle, exited_node=failing_node if most_exits else None
                 )
+        if error := (await self.queries.read()).error:
+            raise RunError(error)
 
     async def _wait_for_outcomes(self, since_ns: int, timeout_ns: int) -> str | None:
         """Wait until one request of each kind, sent since then, has an outcome. Return what is missing, if any.

@@ -15,9 +15,9 @@ import msgspec
 
 from chaosctl.analysis.history.effects import Reading
 from chaosctl.experiment.application import services_for
-from chaosctl.experiment.model import QueryTable
+from chaosctl.experiment.model import Experiment, QueryTable
+from chaosctl.experiment.placement import NodesByRole
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.services.servers.queries import MAX_QUERY_S, QueryRequest, QueryResult, query_of
 from chaosctl.services.servers.system import load_system
@@ -30,8 +30,9 @@ MAX_QUOTED_CHARS = 60
 class Queries:
     """Reads the effects and the pending work of an application."""
 
-    def __init__(self, plan: Plan, members: Members, clock: RunClock) -> None:
-        self._plan = plan
+    def __init__(self, experiment: Experiment, placement: NodesByRole, members: Members, clock: RunClock) -> None:
+        self._experiment = experiment
+        self._placement = placement
         self._members = members
         self._clock = clock
         self._existing_ids: dict[str, set[str]] = {}
@@ -50,7 +51,7 @@ class Queries:
         The pending work is read first. A job that ends between two queries then shows up as pending, as an effect, or
         as both. In the other order it could show up in neither, and would look lost.
         """
-        expect = self._plan.experiment.expect
+        expect = self._experiment.expect
         reading = Reading()
         pending_queries = expect.pending if with_pending else {}
         for name, query in pending_queries.items():
@@ -70,8 +71,8 @@ class Queries:
 
     async def _run_query(self, query: QueryTable) -> QueryResult:
         """Have the first listening replica of the query's service run it, and wait for the file with the result."""
-        service = query.service or services_for(query, self._plan.experiment.system, load_system)[0]
-        listening = [node for node in self._plan.subject.placement[service] if self._members.is_listening(node)]
+        service = query.service or services_for(query, self._experiment.system, load_system)[0]
+        listening = [node for node in self._placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")
 

@@ -26,11 +26,9 @@ from chaosctl.node.event import TERMINATED
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.cluster.launch import LaunchConfig
-from chaosctl.runner.cluster.leaders import Leaders
 from chaosctl.runner.cluster.node_stderr import NodeStderr
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, Runtime
-from chaosctl.services.linux.power_cut import cut_power
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
@@ -75,6 +73,8 @@ class Member(msgspec.Struct):
     A node kills itself when its disk fails, and must not be blamed for that exit. We still remember a fault that has
     ended, because a paused node may notice the failure only when it resumes.
     """
+    leads: tuple[int, int] | None = None
+    """The term in which it claims to lead, and since when. Only faults use this; checks read the recording."""
     is_init_overdue: bool = False
     pending_restart: PendingRestart | None = None
     started_ns: int = 0
@@ -119,10 +119,8 @@ class Members:
         """Why each node that failed to start did so."""
         self.has_lost_node = False
         """Whether a node has exited on its own and will not be started again."""
-        self.is_external = config.command is not None
-        """Whether the nodes run a command rather than a built-in pattern."""
+        self.program = config.program
         self._readiness_changed = trio.Event()
-        self._leaders = Leaders()
         self._config = config
         self._runtime = runtime
         self._journal = journal
@@ -140,23 +138,21 @@ class Members:
         return Path(self._config.directory(name))
 
     def is_listening(self, name: str) -> bool:
-        """Return whether messages reach a node.
-
-        A starting node gets them later, because its stdin keeps them. A starting service does not: its port is closed.
-        """
+        """Return whether messages reach a node, now or once it has started."""
         state = self.by_name[name].state
-        return state == "up" or (state == "starting" and not self._config.is_service)
+        return state == "up" or (state == "starting" and self.program.queues_early_messages)
 
     def leaders(self) -> list[str]:
         """Return the live leaders by descending term. Within a term, the most recent comes first."""
-        return self._leaders.among(self.live())
+        claims = {name: member.leads for name, member in self.by_name.items() if member.is_live and member.leads}
+        return sorted(claims, key=claims.__getitem__, reverse=True)
 
     def is_any_up(self) -> bool:
         return any(member.state == "up" for member in self.by_name.values())
 
     def is_any_starting(self) -> bool:
-        """Return whether an external node, which may start slowly, can still answer init in time."""
-        return self.is_external and any(
+        """Return whether a node that starts slowly can still answer init in time."""
+        return self.program.starts_slowly and any(
             member.can_become_ready
             for member in self.by_name.values()
             if member.state == "starting" or member.is_about_to_restart
@@ -166,10 +162,11 @@ class Members:
         """Track changes of leadership, and the exit of a service after SIGTERM."""
         if event.event == self._config.leader_event:
             if event.incarnation == self.by_name[event.node].incarnation:
-                self._leaders.add(event)
+                term = event.fields.get("term", event.fields.get("epoch", 0))  # Some protocols have neither.
+                self.by_name[event.node].leads = int(term), event.time
         elif event.event == self._config.stepped_down_event:
-            self._leaders.discard(event.node)
-        elif event.event == TERMINATED and self._config.is_service:
+            self.by_name[event.node].leads = None
+        elif event.event == TERMINATED and self.by_name[event.node].is_exiting:
             self.send_control(event.node, Exit())
             self._mark_down(self.by_name[event.node])
 
@@ -235,11 +232,11 @@ class Members:
         return Launch(
             member.name,
             member.incarnation,
-            config.command,
+            self.program.command,
             settings,
             wipe,
-            has_detached_children=config.is_service,
-            is_adapter=config.is_service,
+            has_detached_children=self.program.has_detached_children,
+            pauses_only_children=self.program.pauses_only_children,
         )
 
     def _have_all_started(self) -> bool:
@@ -321,11 +318,6 @@ class Members:
             member.resumed_ns = self._journal.now_ns()
             if member.is_live:
                 self._runtime.resume(name)
-
-    def cut_power(self, name: str) -> None:
-        """Discard a service's unsynced writes. A pattern's node loses them in every crash anyway."""
-        if self.is_external:
-            cut_power(self.data_directory(name))
 
     def saw_disk_break(self, name: str) -> None:
         """Note the start of a disk fault, so that the node is not blamed if it kills itself."""
@@ -414,8 +406,7 @@ class Members:
 
         cause = f"{USER_ERROR_PREFIX}{stderr.user_error}" if stderr.user_error else _status_text(status)
         if was_starting:
-            step = "it was ready" if self._config.is_service else "answering init"
-            self.start_failures[name] = f"ended before {step} ({cause})"
+            self.start_failures[name] = f"ended before {self.program.start_goal} ({cause})"
         elif not self._config.restarts_after_exit:
             self.start_failures[name] = f"ended before all nodes were ready ({cause})"
 
@@ -439,7 +430,7 @@ class Members:
     def _mark_down(self, member: Member) -> None:
         member.state = "down"
         member.is_paused = False
-        self._leaders.discard(member.name)
+        member.leads = None
 
     def _schedule_restart(self, member: Member) -> None:
         member.pending_restart = PendingRestart()
@@ -466,8 +457,7 @@ class Members:
             self.start(member.name, lost_syncs=restart.lost_syncs, wipe=restart.wipe)
 
     def _read_stderr(self, name: str) -> NodeStderr:
-        runs_chaosctl = not self.is_external or self._config.is_service
-        return NodeStderr(self._runtime.stderr_excerpt(name), runs_chaosctl)
+        return NodeStderr(self._runtime.stderr_excerpt(name), self.program.explains_its_exit)
 
 
 def _status_text(status: int) -> str:

@@ -14,8 +14,8 @@ class NodeStderr(msgspec.Struct, frozen=True):
     """What the latest process of a node wrote to stderr."""
 
     excerpt: StderrExcerpt
-    runs_chaosctl: bool
-    """False for the user's command, which could print any prefix."""
+    has_prefix: bool
+    """See `NodeProgram.explains_its_exit`."""
 
     @property
     def bug(self) -> str | None:
@@ -41,6 +41,6 @@ class NodeStderr(msgspec.Struct, frozen=True):
         return text
 
     def _last_line_after(self, prefix: str) -> str | None:
-        if not self.runs_chaosctl or not self.excerpt.last.startswith(prefix):
+        if not self.has_prefix or not self.excerpt.last.startswith(prefix):
             return None
         return self.excerpt.last.removeprefix(prefix) or None

@@ -15,7 +15,7 @@ This is the hot path: bodies stay encoded, and the clock is normally read once p
 
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import Any, Literal, Protocol
 
 import msgspec
 
@@ -33,8 +33,9 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.records import MessageRow
 from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
-from chaosctl.faults.network.network import RESET, Delivery, Network
+from chaosctl.faults.network.network import Delivery, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.cluster.envelope import (
     ENVELOPE_TEMPLATE,
@@ -53,9 +54,6 @@ from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import OutputProblem, Runtime
 from chaosctl.runner.workloads.clients import Clients
 
-if TYPE_CHECKING:
-    from chaosctl.runner.application.traffic import Traffic
-
 DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-asked", "malformed"]
 """Why a message that crossed the network was not delivered, as written in the message log."""
 
@@ -71,15 +69,18 @@ class Listener(Protocol):
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
         """Called when a message is sent, before it is routed."""
 
+    def saw_labelled(self, message: LabelledMessage) -> None:
+        """Called in place of `saw_message` if messages have labels."""
+
     def saw_report(self, node: str, body: msgspec.Raw) -> None:
         """Called with each message to the runner."""
 
 
 class Router:
-    """Decodes, logs, routes and delivers messages.
+    """Decodes, logs, routes and delivers messages."""
 
-    With `has_adapters`, each node is a process of chaosctl that translates messages for a real service.
-    """
+    has_labels = False
+    """See `Control.has_labels`."""
 
     # These two need the router themselves, so `connect` sets them.
     _clients: Clients
@@ -92,28 +93,18 @@ class Router:
         members: Members,
         journal: Journal,
         maelstrom_services: Mapping[str, Service],
-        *,
-        has_adapters: bool,
     ) -> None:
         self.network = network
-        self.traffic: Traffic | None = None
-        """Only for an application of several services, whose messages to each other a TCP proxy carries.
-
-        It then logs the messages of clients too, and shows them to the faults.
-        """
         self.message_count = 0
         """Messages sent so far, which is also the id of the latest."""
-        self.longest_silence_ns = 0
-        """The longest gap between two messages from an external node to its peers: about its gossip interval."""
         self._runtime = runtime
         self._members = members
         self._journal = journal
         self._maelstrom_services = maelstrom_services
-        self._has_adapters = has_adapters
+        self._distrusts_lines = members.program.may_write_anything
         self._nodes = members.by_name
         self._logs_messages = journal.recorder.messages_wanted
         self._held_lines: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
-        self._last_sent_ns: dict[str, int] = {}
 
     def connect(self, clients: Clients, listener: Listener) -> None:
         """Set the remaining receivers of messages. Call this before the first node starts."""
@@ -124,7 +115,7 @@ class Router:
 
     def route_node_line(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
-        if self._members.is_external and is_too_deep(line):
+        if self._distrusts_lines and is_too_deep(line):
             self._report_bad_line(
                 node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep"
             )
@@ -162,11 +153,6 @@ class Router:
         for message, delivery in self.network.remove_effect(effect, self._runtime.now_ns()):
             self._carry_out(message, delivery, self._held_lines.pop(message.id), self._runtime.now_ns())
 
-    def new_message_id(self) -> int:
-        """Count a message that the TCP proxy carries, and return its id."""
-        self.message_count += 1
-        return self.message_count
-
     def home(self, name: str) -> str | None:
         """Return the node itself, or the node that a client is attached to. None for an unknown name."""
         if name in self._nodes:
@@ -179,27 +165,17 @@ class Router:
     def _route_by_destination(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Pass a node's message to the network, or to `Members` if it answers init."""
         if envelope.dest in self._nodes or envelope.dest in self._maelstrom_services:
-            if self._members.is_external:
-                self._update_longest_silence(node)
             self._send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
             self._members.saw_init_reply(node, header.type, header.in_reply_to)
             self._clients.node_restarted(node)
         elif self._is_client(envelope.dest):
-            # Only adapters are part of chaosctl, so only their `service_ns` is trusted.
-            if self._has_adapters and envelope.service_ns is not None:
-                self._clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
             self._send(node, envelope, header, line)
         else:
             self._report_bad_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
 
     def _is_client(self, name: str) -> bool:
         return self._clients.find_client(name) is not None
-
-    def _update_longest_silence(self, node: str) -> None:
-        now_ns = self._runtime.now_ns()
-        self.longest_silence_ns = max(self.longest_silence_ns, now_ns - self._last_sent_ns.get(node, now_ns))
-        self._last_sent_ns[node] = now_ns
 
     def _encode_and_send(self, src: str, dest: str, header: Header, body: dict[str, Any]) -> None:
         encoded_body = encode(body)
@@ -211,32 +187,12 @@ class Router:
         self.message_count += 1
         now_ns = self._runtime.now_ns()
         message = MessageInTransit(self.message_count, sender, envelope.dest, header.type, len(line))
-        if self.traffic is not None:
-            self.traffic.saw_client_message(message, envelope.body)
-            self._route_for_application(message, header, line)
-            return
         if self._logs_messages:
             self._log_sent(message, envelope, header, now_ns)
         if header.type in self._listener.wanted_types:
             self._listener.saw_message(sender, envelope.dest, header.type)
             now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
         self._carry_out(message, self.network.route(message, now_ns), line, now_ns)
-
-    def _route_for_application(self, message: MessageInTransit, header: Header, line: bytes) -> None:
-        """Route a request to an application, or its answer.
-
-        If a fault resets the connection, the client learns that at once, as with TCP, and does not wait for its
-        timeout.
-        """
-        now_ns = self._runtime.now_ns()
-        delivery = self.network.route(message, now_ns)
-        self._carry_out(message, delivery, line, now_ns)
-        if delivery.dropped == RESET:
-            if self._is_client(message.dest):
-                client, msg_id = message.dest, header.in_reply_to
-            else:
-                client, msg_id = message.source, header.msg_id
-            self._runtime.call_at(now_ns, partial(self._clients.connection_broke, client, msg_id))
 
     def _carry_out(self, message: MessageInTransit, delivery: Delivery, line: bytes, now_ns: int) -> None:
         """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
@@ -275,8 +231,6 @@ class Router:
     def _deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         """Pass a line to its destination. Return None on success."""
         if message.dest in self._nodes:
-            if self._has_adapters:
-                self._clients.adapter_received(message.source)
             return self._deliver_to_node(message.dest, line)
         if message.dest in self._maelstrom_services:
             return self._deliver_to_maelstrom_service(message, line)
@@ -361,7 +315,7 @@ class Router:
         """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
         if self.home(name) is None and name not in self._maelstrom_services:
             self._report_bad_line(node, UnknownSource, line, f"there is no node or client {name!r}")
-        elif self._members.is_external:
+        elif self._distrusts_lines:
             self._report_bad_line(
                 node, ForeignSource, line, f"src is {name}. This is correct only if the node forwards a message"
             )

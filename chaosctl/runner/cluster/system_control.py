@@ -4,33 +4,40 @@ The package `faults` knows only the interface `Control`, so that it works on pro
 module passes each call on to the part of the runner that owns the target.
 """
 
+from chaosctl.experiment.placement import NodesByRole
 from chaosctl.node.messages import Disk, Message
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.cluster.router import Router
 from chaosctl.runner.cluster.servers import Servers
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
 
 
 class SystemControl:
     """Implements `faults.control.Control`, which documents the methods."""
 
     def __init__(
-        self, plan: Plan, clock: RunClock, members: Members, servers: Servers, router: Router, commands: Commands
+        self,
+        placement: NodesByRole,
+        seed: int,
+        journal: Journal,
+        members: Members,
+        servers: Servers,
+        router: Router,
     ) -> None:
-        self.clock = clock
         self.members = members
         self.backend_servers = servers
         self.router = router
-        self.commands = commands
+        self.commands = commands = Commands(journal)
+        clock = RunClock(journal)
 
         self.nodes = members.names
         self.servers = servers.names  # `Control` wants only the names here. `backend_servers` controls them.
-        self.placement = plan.subject.placement
-        self.has_labels = router.traffic is not None
-        self.random = random_stream(plan.seed, "faults")
+        self.placement = placement
+        self.has_labels = router.has_labels
+        self.random = random_stream(seed, "faults")
 
         # Methods of `Control` that a collaborator implements unchanged.
         self.now_ns = clock.now_ns
@@ -53,7 +60,7 @@ class SystemControl:
         self._owner(node).kill(node)
 
     def cut_power(self, node: str) -> None:
-        self.members.cut_power(node)
+        self.members.program.cut_power(self.members.data_directory(node))
         self.router.network.cut_power(node)
 
     def restart(self, node: str, disk: str = "keep", lost: int = 1) -> None:

@@ -9,42 +9,31 @@ step has four parts:
 3. **Fault.** The fault begins and ends.
 4. **Recovery.** Wait until the nodes answer, read the data back, end the hold, and wait until everything works.
 
-The workload keeps its rate until all nodes serve, so a slow recovery counts against availability. The extra operations
-of this module are *probes*: checks see them, and metrics do not.
+The workload keeps its rate until all nodes serve, so a slow recovery counts against availability.
 
 A fault's `at` does not count the time of earlier recoveries. If the first recovery takes 3 s, a second fault with `at =
 "5s"` begins at 8 s. A file that lists no faults gets the *default plan*, chaosctl's own sequence of faults.
 """
 
 from collections.abc import Sequence
-from functools import partial
 from itertools import cycle
 
 import msgspec
-from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import NotTried, StepEnded
-from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
-from chaosctl.experiment.default_plan import DefaultPlan
-from chaosctl.experiment.model import POWER_CUT, FaultTable
+from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable
 from chaosctl.experiment.service_defaults import default_plan_for
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
-from chaosctl.runner.application.application import Application
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import POLL_NS, RunClock
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.recovery import Recovery
-from chaosctl.runner.recovery_timer import RecoveryTimer
+from chaosctl.runner.recovery import PARALLEL_PROBES, Recovery
 from chaosctl.runner.workloads.clients import Clients
-from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
-
-PARALLEL_PROBES = 4
-"""Probes that are sent at the same moment. More would overflow Python's listen queue, which holds 5."""
 
 RACE_SHARE = 0.5
 """Races take this share of the time between two faults."""
@@ -52,17 +41,8 @@ RACE_SHARE = 0.5
 HOLD_NS = 200 * NS_PER_MS
 """How long before a fault the hold begins."""
 
-READ_BACK_INTERVAL_NS = NS_PER_S
-"""How long the runner waits for a full recovery before it reads the data back again."""
-
 MAX_WARM_UP_NS = 5 * NS_PER_S
 """A system that has just started may still fail operations. The first fault waits at most this long for that to end."""
-
-SHED_AFTER_NS = 3 * NS_PER_S
-"""If a node still fails an operation this long after a fault, the workload stops sending it that operation.
-
-The node then gets only probes. Under the full load, an overloaded node might never catch up, and would look broken.
-"""
 
 MAX_OVERTIME_NS = 20 * NS_PER_S
 """Once recoveries have taken this long in total, the default plan skips faults, so that it ends within a minute.
@@ -72,26 +52,27 @@ It keeps its last faults, which crash all nodes. An application skips none, beca
 
 
 class Steps(msgspec.Struct):
-    """The faults of a stepwise run."""
+    """The driver of a stepwise run."""
 
-    plan: Plan
+    experiment: Experiment
+    workload: Workload
     schedule: Schedule
     clients: Clients
     recovery: Recovery
-    timer: RecoveryTimer
     members: Members
     journal: Journal
     clock: RunClock
-    application: Application | None
-    """Only for a system of several services whose file says which effects each request must have."""
     why_no_power_cut: str
     """Why this machine cannot cut the power of a disk; empty if it can."""
 
     async def run(self) -> None:
         """Run all faults, and record those that were not tried."""
-        experiment = self.plan.experiment
+        experiment = self.experiment
         names = fault_names(experiment.faults)
-        default_faults = self._default_plan()
+        # The faults that this experiment would get if its file listed none.
+        default_faults = default_plan_for(
+            as_written(experiment.system), experiment.workload.timeout, experiment.expect.promises, experiment.duration
+        )
         is_default_plan = names == [fault["name"] for fault in default_faults.faults]
         if is_default_plan:
             for name, why in default_faults.left_out.items():
@@ -132,36 +113,29 @@ class Steps(msgspec.Struct):
             return fault
         return fault.model_copy(update={"name": "crash-again", "disk": "keep"})
 
-    def _default_plan(self) -> DefaultPlan:
-        """Return the faults that this experiment would get if its file listed none."""
-        experiment = self.plan.experiment
-        system = as_written(experiment.system)
-        return default_plan_for(system, experiment.workload.timeout, experiment.expect.promises, experiment.duration)
-
     async def _run_step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
         assert fault.name is not None, "`run` names each fault"
         await self._inject(fault)
-        has_recovered = await self._wait_for_recovery()
-        held_back = tuple(sorted(self.plan.workload.held_back))
+        has_recovered = await self.recovery.after_fault()
+        held_back = tuple(sorted(self.workload.held_back))
         self.journal.event(StepEnded, fault=fault.name, has_recovered=has_recovered, held_back=held_back)
         return has_recovered
 
     async def _inject(self, fault: FaultTable) -> None:
         """Begin the hold, apply a fault, and wait until it has ended."""
-        workload = self.plan.workload
+        workload = self.workload
         if workload.held_back:
             workload.is_holding = True
-            await self._finish_earlier_operations()
-            await self._finish_probes(HOLD_NS)
+            await self.recovery.finish_earlier_operations()
+            await self.recovery.finish_probes(HOLD_NS)
 
         if fault.kind == "crash" and fault.when is None:
             await self._write_just_before_crash()
 
         planned = self.schedule.add(fault)
         if fault.when is not None:  # The fault waits for a message or an event, which may never come.
-            timeout_ns = to_ns(self.plan.recovery_timeout_s)
-            await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=timeout_ns)
+            await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=self.recovery.timeout_ns)
             self.schedule.withdraw(planned)
         await self.clock.wait_while(self.schedule.is_busy)
         workload.set_data_aside()  # Later writes must not overwrite all the data that this fault may have damaged.
@@ -171,58 +145,9 @@ class Steps(msgspec.Struct):
 
         The crash then comes just after some writes were acknowledged, and in the middle of the others.
         """
-        workload = self.plan.workload
+        workload = self.workload
         self._send_probes(workload.last_writes(PARALLEL_PROBES, self.recovery.random), workload.nodes)
         await self.clock.wait_while(lambda: self.clients.pending_probes > PARALLEL_PROBES // 2, poll_ns=POLL_NS // 10)
-
-    async def _wait_for_recovery(self) -> bool:
-        """Return whether the system serves again in time. Ends the hold in either case."""
-        fault_end_ns = self.clock.now_ns()
-
-        def should_shed(operation: Invocation, node: str) -> bool:
-            is_overdue = self.clock.now_ns() > fault_end_ns + SHED_AFTER_NS
-            return is_overdue and self.recovery.health.is_failing(operation, node)
-
-        self.clients.shed_filter = should_shed
-        has_recovered = await self.timer.run(self._recover)
-        if has_recovered and self.application is not None:
-            has_recovered = await self.timer.run(partial(self.application.wait_for_new_effects, fault_end_ns))
-        self.plan.workload.is_holding = False
-        self.clients.shed_filter = None
-        return has_recovered
-
-    async def _recover(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait for answers, read the data back, then wait until everything works. Return what still fails."""
-        # `Recovery` normally waits until no operation is pending. The workload goes on here, so wait only for probes.
-        recovery = replace(self.recovery, finish_round=self._finish_probes)
-        await self._finish_earlier_operations()
-        await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
-        if self.members.has_lost_node:
-            return []  # A node has exited for good. `RecoveryTimer.run` sees that too, and returns False.
-
-        deadline_ns = self.clock.now_ns() + timeout_ns
-        if unserved := await recovery.wait_for_answers(timeout_ns):
-            return unserved
-
-        # Reading back also releases the locks. A delayed request may take a lock again afterwards, and that lock would
-        # block the recovery. So we read back again for as long as something fails.
-        while True:
-            await self._read_back(deadline_ns)
-            self.plan.workload.is_holding = False
-            unserved = await recovery.wait_for_all(READ_BACK_INTERVAL_NS)
-            if not unserved or self.clock.now_ns() >= deadline_ns:
-                return unserved
-
-    async def _read_back(self, deadline_ns: int) -> None:
-        """Send `Workload.read_back` to the nodes that serve: a few at a time, and all at once after the deadline."""
-        workload = self.plan.workload
-        nodes = self.recovery.health.serving_nodes() or workload.nodes
-        for operation, node in zip(workload.read_back(), cycle(nodes)):
-            self.clients.send_probe(operation, node)
-            await self.clock.wait_while(
-                lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns
-            )
-        await self._finish_probes()
 
     async def _race_then_wait(self, length_ns: int) -> None:
         """Spend the time between two faults: first send conflicting operations again and again, then wait.
@@ -230,14 +155,14 @@ class Steps(msgspec.Struct):
         Some races go to one node, and others to all nodes. A mutex inside a process protects only against the first
         kind.
         """
-        workload = self.plan.workload
+        workload = self.workload
         random = self.recovery.random
         start_ns = self.clock.now_ns()
         while self.clock.now_ns() < start_ns + RACE_SHARE * length_ns:
             node_count = random.choice((1, len(workload.nodes)))
             nodes = random.sample(workload.nodes, node_count)
             self._send_probes(workload.race(PARALLEL_PROBES, random), nodes)
-            await self._finish_probes(POLL_NS)
+            await self.recovery.finish_probes(POLL_NS)
         await self.clock.sleep_until(start_ns + length_ns)
 
     async def _warm_up(self) -> None:
@@ -259,18 +184,9 @@ class Steps(msgspec.Struct):
         for operation, node in zip(operations, cycle(nodes)):
             self.clients.send_probe(operation, node)
 
-    async def _finish_probes(self, pause_ns: int = 0) -> None:
-        await self.clock.sleep(pause_ns)
-        await self.clock.wait_while(lambda: self.clients.pending_probes > 0)
-
-    async def _finish_earlier_operations(self) -> None:
-        """Wait until all operations that are pending now have ended. Newer ones do not prolong the wait."""
-        now_ns = self.clock.now_ns()
-        await self.clock.wait_while(lambda: self.clients.has_pending_since(now_ns))
-
     def _has_stored_data(self) -> bool:
         """Return whether some node has written a file."""
-        return any(any(self.members.data_directory(node).iterdir()) for node in self.plan.subject.nodes)
+        return any(any(self.members.data_directory(node).iterdir()) for node in self.members.names)
 
     def _record_not_tried(self, name: str, why: str) -> None:
         self.journal.event(NotTried, fault=name, why=why)

@@ -1,10 +1,7 @@
 """Sends single requests to an otherwise idle application, and watches the messages and effects that they cause.
 
-`trials.py` builds its *trials* from these steps: faults that each hit one request. An *effect* is something that the
-request must cause, such as a row in a table. Each message has a *label* that says what it does, such as a commit.
-
 An application rarely falls completely silent, because workers poll and pools send pings. So before the first trial,
-`Trials.warm_up` learns which kinds of messages occur without a request. The waits here ignore these *background*
+the warm-up learns which kinds of messages occur without a request. The waits here ignore these *background*
 messages.
 """
 
@@ -15,14 +12,14 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.history.records import Operation, UnservedOperation
+from chaosctl.experiment.placement import NodesByRole
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.workloads.clients import BACKOFF_NS, Clients
-from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 CLIENTS_NAME = "clients"
@@ -38,6 +35,9 @@ MIN_WAIT_LIMIT_NS = 2 * NS_PER_S
 
 WAIT_LIMIT_FACTOR = 3
 """The wait limit grows to this multiple of the slowest request without a fault."""
+
+MISSING_EFFECTS = UnservedOperation("The application", "new requests completely", "their effects stayed away.")
+"""Reads in a report as: The application did not serve new requests completely."""
 
 
 class MessageKind(NamedTuple):
@@ -55,8 +55,9 @@ class MessageKind(NamedTuple):
 class TrialClient:
     """The client of trials. It must see every labelled message and every outcome of an operation."""
 
-    plan: Plan
     application: Application
+    workload: Workload
+    placement: NodesByRole
     clients: Clients
     members: Members
     clock: RunClock
@@ -66,7 +67,7 @@ class TrialClient:
         """The kinds of messages that occur without requests, such as polls."""
         self.wait_limit_ns = MIN_WAIT_LIMIT_NS
         """Bounds each wait for something that may never happen. It is far longer than a healthy request takes."""
-        self._service_of_node = {node: name for name, nodes in self.plan.subject.placement.items() for node in nodes}
+        self._service_of_node = {node: name for name, nodes in self.placement.items() for node in nodes}
         self._messages: deque[LabelledMessage] = deque(maxlen=MAX_MESSAGES)
         # How each attempt ended, by `id(invocation)`. Two attempts of one request may compare equal, so the invocation
         # itself cannot be the key.
@@ -100,16 +101,16 @@ class TrialClient:
 
     def new_requests(self, operation: str) -> list[Invocation]:
         """Return a request with a new ID for each replica that serves the operation."""
-        example = self.plan.workload.scripted(operation, None)  # Never sent: it only shows which service to ask.
+        example = self.workload.scripted(operation, None)  # Never sent: it only shows which service to ask.
         service = self._service_of_node[example.node or ""]
-        replicas = self.plan.subject.placement[service]
-        return [replace(self.plan.workload.scripted(operation, None), node=node) for node in replicas]
+        replicas = self.placement[service]
+        return [replace(self.workload.scripted(operation, None), node=node) for node in replicas]
 
     async def send(self, request: Invocation) -> Operation:
         """Send a request with the retries that the file allows, and return how its first attempt ended."""
         first_attempt = await self._attempt(request)
         last_attempt = first_attempt
-        while not last_attempt.is_answer and (retry := self.plan.workload.retry(request)):
+        while not last_attempt.is_answer and (retry := self.workload.retry(request)):
             request = replace(retry, retries=request.retries + 1, probe=True)
             await self.clock.sleep(request.retries * BACKOFF_NS)
             await self.wait_for_restarts()  # Otherwise the speed of a restart would decide whether retries get through.
@@ -120,7 +121,7 @@ class TrialClient:
         """Wait until every node listens, unless one is gone for good."""
 
         def is_any_down() -> bool:
-            return not all(map(self.members.is_listening, self.plan.subject.nodes)) and not self.members.has_lost_node
+            return not all(map(self.members.is_listening, self.members.names)) and not self.members.has_lost_node
 
         await self.clock.wait_while(is_any_down, timeout_ns=self.members.init_timeout_ns)
 
@@ -152,6 +153,45 @@ class TrialClient:
         """Return the outcome, such as "paid", that the request with this ID had when the effects were last read."""
         traces = self.application.traces
         return next((trace.outcome for trace in traces if trace.attempt and trace.attempt.key == key), None)
+
+    async def probe(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Return what still fails, or nothing once the application works. This is the `Wait` of trials.
+
+        Each round sends a new request of each operation to each replica. The application works if all probes of one
+        round are answered and have their effects.
+        """
+        deadline_ns = self.clock.now_ns() + timeout_ns
+        wait_ns = self.wait_limit_ns
+        answered_rounds: list[list[str]] = []  # The request IDs of each round. An earlier round may complete late.
+
+        def is_any_round_complete() -> bool:
+            return any(self.are_complete(keys) for keys in answered_rounds)
+
+        while True:
+            operations = self.application.experiment.system.operations()
+            probes = [request for operation in operations for request in self.new_requests(operation)]
+            unserved = await self._send_probes(probes)
+            if unserved:
+                await self.clock.sleep(BACKOFF_NS)
+            else:
+                answered_rounds.append([probe.value for probe in probes])
+                if await self.read_until(is_any_round_complete, wait_ns):
+                    return []
+                unserved = [MISSING_EFFECTS]
+                # Each round adds work for workers that are already behind, so wait twice as long before the next.
+                wait_ns = min(2 * wait_ns, deadline_ns - self.clock.now_ns())
+            if self.clock.now_ns() >= deadline_ns:
+                return unserved
+
+    async def _send_probes(self, probes: list[Invocation]) -> list[UnservedOperation]:
+        """Return the probes whose first attempt failed. A retry at another replica would hide a dead one."""
+        unserved = []
+        for probe in probes:
+            first_attempt = await self.send(probe)
+            if not first_attempt.is_answer:
+                error = ": ".join(str(part) for part in first_attempt.error or ())
+                unserved.append(UnservedOperation(probe.node or "", probe.f, error, is_required=True))
+        return unserved
 
     async def _attempt(self, request: Invocation) -> Operation:
         """Send a request once, and return how it ended."""

@@ -1,14 +1,10 @@
 """Runs trials: faults that each hit one request to an otherwise idle application, for `run` and `explore`.
 
-An *application* is a system of several services. Each request carries an ID and must cause certain *effects*, such as a
-row with that ID in the table of payments. An operation has several *outcomes* if it can end in more than one correct
-way, such as paid or refunded.
-
 For example, a trial crashes the worker just as it commits the payment of one order. Each trial has three steps:
 
 1. Let the fault wait for its trigger, a certain message, and send the request that causes this message.
 2. Wait until the fault has ended.
-3. Send *probes*, which are new requests, until every replica serves and they have their effects.
+3. Send probes until every replica serves and they have their effects. If that fails, restart the programs.
 
 Before the first trial, the warm-up takes *samples*: it sends requests without a fault, and keeps their messages.
 `explore` chooses its triggers from these. The samples also set the *wait limit*, a time far longer than a healthy
@@ -24,17 +20,18 @@ import trio
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.event_types.runner import NotTried
+from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.history.trials import TrialEnded, TrialRecord
-from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application, contracts_of
 from chaosctl.runner.drivers.trial_client import TrialClient
-from chaosctl.runner.drivers.trial_recovery import TrialRecovery
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, to_ns
@@ -54,45 +51,48 @@ IDLE_NS = 2200 * NS_PER_MS
 AFTERMATH_NS = 300 * NS_PER_MS
 """Messages such as an ack follow a request's last effect. A sample ends after a pause of this length."""
 
+RESTART_AFTER = "10ms"
+"""How long a program stays down after a trial has killed it."""
+
 Sample = list[LabelledMessage]
 """All messages from a request without a fault until its effects. The first one is the request."""
 
 
 @dataclass
 class Trials:
-    """Runs trials one after the other, after `warm_up`."""
+    """The driver that runs trials, one after the other."""
 
-    plan: Plan
+    experiment: Experiment
     application: Application
     client: TrialClient
     schedule: Schedule
+    recovery: Recovery
     journal: Journal
     clock: RunClock
+    search: "Search | None"
+    """Chooses the trials. Without one, those of the file are run."""
 
     def __post_init__(self) -> None:
-        experiment = self.plan.experiment
         self.samples: dict[str, list[Sample]] = {}
         """The samples of the warm-up, by operation."""
         self._alternative_outcomes = {
             operation: contract.outcomes
-            for operation, contract in contracts_of(experiment).items()
+            for operation, contract in contracts_of(self.experiment).items()
             if len(contract.outcomes) > 1
         }
-        self._timeout_ns = to_ns(max(self.plan.recovery_timeout_s, experiment.expect.deadline or 0))
-        self._recovery = TrialRecovery(
-            self.plan, self.client, self.schedule, self.journal, self.clock, self._timeout_ns
-        )
-
-    @property
-    def is_broken(self) -> bool:
+        self._timeout_ns = max(self.recovery.timeout_ns, to_ns(self.experiment.expect.deadline or 0))
+        self.is_broken = False
         """Whether even a restart did not repair the application, so that no further trial can run."""
-        return self._recovery.is_broken
+
+    async def run(self) -> None:
+        await self._warm_up()
+        await (self.search(self) if self.search else self._run_file())
 
     # Before the first fault.
 
-    async def warm_up(self) -> None:
+    async def _warm_up(self) -> None:
         """Fill pools and caches, then watch the application idle and at work. Raises RunError if it does not work."""
-        if unserved := await self._recovery.probe(self._timeout_ns):
+        if unserved := await self.client.probe(self._timeout_ns):
             failure = unserved[0]
             raise RunError(f"without any fault, {failure.node} did not serve {failure.kind}: {failure.error}")
 
@@ -103,7 +103,7 @@ class Trials:
         idle_messages = self.client.messages_since(since_ns)
         self.client.background_kinds = {self.client.kind_of(message) for message in idle_messages}
 
-        for operation in self.plan.experiment.system.operations():
+        for operation in self.experiment.system.operations():
             self.samples[operation] = []
             for _ in range(SAMPLE_COUNT):
                 request = self.client.new_requests(operation)[0]
@@ -134,19 +134,19 @@ class Trials:
 
     # A trial.
 
-    async def run_file(self) -> None:
+    async def _run_file(self) -> None:
         """Run the trials of the experiment file, until the application does not recover from one."""
-        faults = self.plan.experiment.faults
+        faults = self.experiment.faults
         for name, fault in zip(fault_names(faults), faults, strict=True):
-            if self._recovery.has_been_stuck:
+            if self.recovery.has_needed_restart:
                 self.journal.event(NotTried, fault=name, why="the application did not recover from an earlier fault")
                 continue
             for _ in range(fault.count or 1):
-                trial = await self.run(fault.model_copy(update={"name": name, "count": None}))
+                trial = await self.run_trial(fault.model_copy(update={"name": name, "count": None}))
                 if trial.missed or trial.unserved:
                     break
 
-    async def run(self, fault: FaultTable) -> TrialRecord:
+    async def run_trial(self, fault: FaultTable) -> TrialRecord:
         """Run a trial, and record it.
 
         The fault is *missed* if its trigger never comes. An earlier fault may have changed how the application behaves,
@@ -154,7 +154,7 @@ class Trials:
         """
         trial = await self._run_once(fault)
         if trial.missed and not trial.unserved:
-            await self._recovery.restart_programs()
+            await self._restart_programs()
             trial = await self._run_once(fault)
         self.journal.event(TrialEnded, trial=trial)
         return trial
@@ -182,7 +182,7 @@ class Trials:
         if not may_still_arrive and self._was_never_stored(request, since_ns):
             self.application.never_stored.append(request.value)
 
-        unserved = await self._recovery.recover()
+        unserved = await self._recover()
         await self._wait_briefly_for_new_ids(known_ids)
         return TrialRecord(
             key=request.value,
@@ -220,7 +220,7 @@ class Trials:
         end later, in `nursery`.
         """
         unfinished = [self.client.new_requests(request.f)[-1]]  # The last replica: `request` went to the first.
-        if retry := self.plan.workload.retry(request):
+        if retry := self.client.workload.retry(request):
             unfinished.insert(0, replace(retry, retries=1, probe=True))
         since_ns = self.clock.now_ns()
 
@@ -270,8 +270,8 @@ class Trials:
         *passes on* a request if it commits something to a server, or calls another of the user's programs. We trust the
         absence of such a message only if every sample of this operation had one.
         """
-        (replicas,) = (nodes for nodes in self.plan.subject.placement.values() if request.node in nodes)
-        services = self.plan.experiment.system.services
+        (replicas,) = (nodes for nodes in self.client.placement.values() if request.node in nodes)
+        services = self.experiment.system.services
 
         def passes_on(message: LabelledMessage) -> bool:
             if message.source not in replicas or message.is_answer or message.faults:
@@ -283,6 +283,44 @@ class Trials:
 
         always_passes_on = all(any(map(passes_on, sample)) for sample in self.samples[request.f])
         return always_passes_on and not any(map(passes_on, self.client.messages_since(since_ns)))
+
+    # Between two trials.
+
+    async def _recover(self) -> list[UnservedOperation]:
+        """Wait until the application works again. If it does not, restart it, and return what did not work."""
+        timeout_ns = self._timeout_ns
+        if self.recovery.has_needed_restart:
+            # The first outage had the full timeout, and has already decided the verdict. One bug often causes dozens
+            # of further outages, so a full wait for each would only make the run slow.
+            timeout_ns = min(timeout_ns, 2 * self.client.wait_limit_ns)
+        return await self.recovery.wait_or_restart(self.client.probe, timeout_ns, self._restart_programs)
+
+    async def _restart_programs(self) -> bool:
+        """Restart the user's programs, but no server or stub. Return whether the application worked soon after.
+
+        If it did not, it gets the full timeout too, and `is_broken` says whether it failed even then.
+        """
+        services = self.experiment.system.services
+        programs = [name for name in self.client.placement if not (services[name].kind or services[name].stub)]
+        # Workers, which have no `ready` test, come last. They resume their work at once, and a service that is still
+        # down would be a new fault for that work.
+        listening_programs = [name for name in programs if services[name].ready]
+        workers = [name for name in programs if not services[name].ready]
+        await self._restart(listening_programs)
+        await self._restart(workers)
+
+        unserved = await self.client.probe(4 * self.client.wait_limit_ns)
+        if unserved:
+            self.is_broken = bool(await self.client.probe(self._timeout_ns))
+        return not unserved
+
+    async def _restart(self, services: list[str]) -> None:
+        """Kill these services, and wait until they listen again."""
+        if not services:
+            return
+        self.schedule.add(Crash.model_validate({"name": "restart", "target": services, "restart_after": RESTART_AFTER}))
+        await self.clock.wait_while(self.schedule.is_busy)
+        await self.client.wait_for_restarts()
 
 
 Search = Callable[[Trials], Awaitable[None]]

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.runtimes.runtime import Runtime, Timer
+from chaosctl.runner.runtimes.runtime import Timer
 from chaosctl.support.units import NS_PER_MS
 
 POLL_NS = 10 * NS_PER_MS
@@ -13,9 +13,9 @@ POLL_NS = 10 * NS_PER_MS
 class RunClock:
     """The runtime's clock, shifted to the journal's time 0."""
 
-    def __init__(self, runtime: Runtime, journal: Journal) -> None:
+    def __init__(self, journal: Journal) -> None:
         self.now_ns = journal.now_ns
-        self._runtime = runtime
+        self._runtime = journal.runtime
         self._journal = journal
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:

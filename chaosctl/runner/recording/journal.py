@@ -10,7 +10,13 @@ from typing import ParamSpec
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import LimitReached, PastNetwork, Problem, RunnerEvent
+from chaosctl.analysis.history.event_types.runner import (
+    LimitReached,
+    MalformedAnswer,
+    PastNetwork,
+    Problem,
+    RunnerEvent,
+)
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
@@ -108,6 +114,8 @@ class Journal:
             self._early_operations.append(row)
         elif not self.is_history_closed:
             self.recorder.operation(row)
+        if row.error and row.error[0] == "malformed":
+            self.event(MalformedAnswer, node=row.node, f=row.f, why=str(row.error[1]))
 
     def fault(self, row: FaultRow) -> None:
         """Record a step of a fault, and flush it, so that it is on disk before the step takes effect."""

@@ -10,12 +10,12 @@ The first two also say which *slowdown* would have helped: the factor by which t
 `verdict/machine.py` reads these events.
 """
 
+from typing import NamedTuple
+
 from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
-from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.cpu_probe import slowdown_for
 from chaosctl.runner.runtimes.delays import MachineDelay, Stall
-from chaosctl.runner.runtimes.runtime import Runtime
 from chaosctl.runner.workloads.operation_log import Tally
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -33,12 +33,31 @@ MAX_LAGGED_SHARE = 0.02
 """If chaosctl sends a larger share of the operations late, it has not kept the rate."""
 
 
-class Lateness:
-    """Compares the delays of processes, messages and clients with what the plan tolerates."""
+class TimeLimit(NamedTuple):
+    """A time that delays must stay below, and its key in the experiment file ("" if chaosctl assumes the time)."""
 
-    def __init__(self, plan: Plan, runtime: Runtime, journal: Journal) -> None:
-        self._plan = plan
-        self._runtime = runtime
+    seconds: float
+    key: str
+
+
+class Tolerance(NamedTuple):
+    """How fast the machine must be for a run."""
+
+    shortest_timeout: TimeLimit
+    """The shortest timeout of any client or node."""
+    max_harmless_stall: TimeLimit
+    """How long a process may lack a CPU before that can change the outcome."""
+    latency_s: float
+    """The mean latency of links; at least 1 ms, which timers on real processes need."""
+    can_run_slower: bool
+
+
+class Lateness:
+    """Compares the delays of processes, messages and clients with what the run tolerates."""
+
+    def __init__(self, tolerance: Tolerance, journal: Journal) -> None:
+        self._tolerance = tolerance
+        self._runtime = journal.runtime
         self._journal = journal
         self._sync_delay_ns = 0
         self._sync_stalls: list[tuple[str, Stall]] = []
@@ -79,9 +98,9 @@ class Lateness:
         A stall beyond `shortest_timeout` can make a timeout expire. `max_harmless_stall` may be lower still, because a
         script relies on the order of messages. The event names the larger limit that was exceeded.
         """
-        limit = self._plan.shortest_timeout
+        limit = self._tolerance.shortest_timeout
         if delay.longest_ns <= limit.seconds * NS_PER_S:
-            limit = self._plan.max_harmless_stall
+            limit = self._tolerance.max_harmless_stall
         limit_ns = limit.seconds * NS_PER_S
         if delay.longest_ns <= limit_ns:
             return
@@ -95,18 +114,18 @@ class Lateness:
             timeout_ns=round(limit_ns),
             timeout_key=limit.key,
             delays=tuple(stalls),
-            slowdown_needed=self._slowdown_needed(delay.longest_ns, self._plan.max_harmless_stall.seconds),
+            slowdown_needed=self._slowdown_needed(delay.longest_ns, self._tolerance.max_harmless_stall.seconds),
         )
 
     def _record_late_messages(self, mean_delay_ns: float) -> None:
-        limit_s = MAX_LATENESS_RATIO * self._plan.latency_s
+        limit_s = MAX_LATENESS_RATIO * self._tolerance.latency_s
         if mean_delay_ns > limit_s * NS_PER_S:
             slowdown = self._slowdown_needed(mean_delay_ns, limit_s)
             self._journal.event(MessagesLate, mean_ns=round(mean_delay_ns), slowdown_needed=slowdown)
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
         """Return the slowdown that would have kept a delay below the limit, or 0 if none helps."""
-        if not self._plan.subject.can_run_slower:
+        if not self._tolerance.can_run_slower:
             return 0
         real_delay_s = delay_ns / NS_PER_S * self._runtime.slowdown  # This run may already be in slow motion.
         slowdown = slowdown_for(real_delay_s, limit_s)

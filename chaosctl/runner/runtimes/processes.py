@@ -305,7 +305,7 @@ class _Process:
         """
         self.is_paused = True
         self.signal_with_children(signal.SIGSTOP)
-        if self.pid is None or not self.launch.is_adapter:
+        if self.pid is None or not self.launch.pauses_only_children:
             return
         if descendants(self.pid):  # Without descendants, there is no server to stop instead.
             with suppress(ProcessLookupError):

@@ -107,8 +107,8 @@ class Launch(msgspec.Struct, frozen=True):
     """Start with an empty disk."""
     has_detached_children: bool = False
     """The program's children start their own sessions, as PostgreSQL's do, and must be signalled one by one."""
-    is_adapter: bool = False
-    """The process is chaosctl's adapter, and the program under test is its child. A pause stops only the child."""
+    pauses_only_children: bool = False
+    """A pause stops only the children, as it must for an adapter, whose child is the program under test."""
 
 
 class Timer(Protocol):

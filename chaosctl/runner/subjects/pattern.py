@@ -14,9 +14,12 @@ from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import server_of
 from chaosctl.patterns import load_pattern
+from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.cluster.servers import ServerState, create_servers
+from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
-from chaosctl.runner.subjects.subject import Subject, TimeLimit
+from chaosctl.runner.subjects.deployment import Deployment
+from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.servers.system import load_system
@@ -31,8 +34,16 @@ RECOVERY_MARGIN = 3
 """The default `recovery_timeout` is this multiple of the pattern's recovery time."""
 
 
+class PatternDeployment(Deployment):
+    """Holds every node to serving again. Only the user's programs may have followers that never serve."""
+
+    every_node_serves = True
+
+
 class PatternSubject(Subject):
     """`system.pattern`: built in, or a file of the user."""
+
+    deployment_class = PatternDeployment
 
     def __init__(self, experiment: Experiment) -> None:
         system = experiment.system
@@ -44,7 +55,6 @@ class PatternSubject(Subject):
         self.default_workload = next(iter(pattern.workloads), "")
         self.default_grace_s = self._recovery_s or Subject.default_grace_s
         self.default_recovery_timeout_s = RECOVERY_MARGIN * self._recovery_s
-        self.leader_events = pattern.leader_event, pattern.stepped_down_event
         self.rare_events = pattern.sometimes
 
         self.databases = pattern.servers(system.options, self.placement)
@@ -109,7 +119,17 @@ class PatternSubject(Subject):
     def backend_servers(self, run_folder: Path) -> list[ServerState]:
         return create_servers(self.databases, self.broker_sync, self._servers_with_disk_faults(), run_folder)
 
+    # How it runs.
+
+    def node_program(self) -> NodeProgram:
+        # The path of a user's file must be absolute, because each node has its own working directory.
+        name = str(self.experiment.code.folder / self._name) if is_user_file(self._name) else self._name
+        return NodeProgram(None, name, starts_slowly=False, may_write_anything=False, explains_its_exit=True)
+
     # What it tells the recording.
+
+    def leader_events(self) -> tuple[str | None, str | None]:
+        return self.pattern.leader_event, self.pattern.stepped_down_event
 
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
         pattern = self.pattern

@@ -1,19 +1,26 @@
 """The interface between the runner and what an experiment tests.
 
-Compare Jepsen's `db` protocol. The defaults suit a program of which chaosctl knows nothing, so a kind of subject
-overrides only what it knows better.
+A `Subject` is what is known before a run, and its `Deployment` acts during one. Compare Jepsen's `db` protocol. The
+defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows
+better.
 """
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.placement import find_serving_nodes, place_roles
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.node.pattern import Pattern
+from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.cluster.router import Router
 from chaosctl.runner.cluster.servers import ServerState
+from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
+from chaosctl.runner.subjects.deployment import Deploy, Deployment
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.services.servers.system import DEFAULT_FAILURE_TIMEOUT_S
 
@@ -22,28 +29,25 @@ if TYPE_CHECKING:
     from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 
 
-class TimeLimit(NamedTuple):
-    """A time that delays must stay below, and its key in the experiment file ("" if chaosctl assumes the time)."""
-
-    seconds: float
-    key: str
-
-
 class Subject:
-    """What is known about the tested system before it runs. It has no state, so several plans can share it."""
+    """The tested system of one experiment. `node_program` is all that a subclass must define."""
 
     default_workload = ""
     """The workload of a file that names none."""
     default_grace_s = 2.0
     default_recovery_timeout_s = 30.0
 
-    leader_events: tuple[str | None, str | None] = (None, None)
-    """The names of the events that start and end a leader's term. Both are None if leaders are unknown."""
     rare_events: tuple[str, ...] = ()
     """Events that some run of a sweep should show, or else it has missed a path of the code."""
 
     can_run_slower = False
     """Whether slow motion is possible. External programs always keep real time."""
+
+    leaves_data = True
+    """Whether the data folders of the nodes stay after the run."""
+
+    router_class: type[Router] = Router
+    deployment_class: type[Deployment] = Deployment
 
     def __init__(self, experiment: Experiment, pattern: Pattern | None = None) -> None:
         self.experiment = experiment
@@ -102,7 +106,21 @@ class Subject:
         """Return the servers that run beside the nodes, without starting them."""
         return []
 
+    # How it runs.
+
+    def node_program(self) -> NodeProgram:
+        raise NotImplementedError
+
+    @contextmanager
+    def install(self, data_directory: Callable[[str], str], seed: int) -> Iterator[Deploy]:
+        """Set up what real processes need before the first starts, and yield the function that makes the deployment."""
+        yield self.deployment_class
+
     # What it tells the recording.
+
+    def leader_events(self) -> tuple[str | None, str | None]:
+        """Return the names of the events that start and end a leader's term. Both are None if leaders are unknown."""
+        return None, None
 
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
         """Return the facts of a run with those added that only this kind of subject knows."""

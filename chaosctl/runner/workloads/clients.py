@@ -29,8 +29,9 @@ from chaosctl.analysis.history.records import NOT_SENT, Operation
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.node.messages import ErrorCode
 from chaosctl.node.seeds import random_stream
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.workloads.arrivals import arrivals
-from chaosctl.runner.workloads.client_host import ClientHost
 from chaosctl.runner.workloads.client_pool import Client, ClientPool, PendingOperation
 from chaosctl.runner.workloads.final_reads import FinalReads
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender
@@ -57,7 +58,7 @@ NODE_IS_SILENT = "the node had stopped answering"
 
 
 class Clients:
-    """Drives all clients of a run. `nodes` are the nodes that serve clients.
+    """Drives all clients of a run. `nodes` serve them, and `send` takes a client, a node and a request.
 
     Attributes:
         tally: Counts of the operations so far.
@@ -69,16 +70,23 @@ class Clients:
     """
 
     def __init__(
-        self, settings: WorkloadTable, workload: Workload, nodes: tuple[str, ...], host: ClientHost, seed: int
+        self,
+        settings: WorkloadTable,
+        workload: Workload,
+        nodes: tuple[str, ...],
+        seed: int,
+        journal: Journal,
+        send: Callable[[str, str, Body], None],
     ) -> None:
         self._settings = settings
         self._workload = workload
         self._nodes = nodes
-        self._host = host
+        self._clock = RunClock(journal)
+        self._route_request = send
         self._seed = seed
         self._random = random_stream(seed, "workload")
         self._timeout_ns = to_ns(settings.timeout)
-        self._log = OperationLog(workload, host.now_ns, host.operation)
+        self._log = OperationLog(workload, journal.now_ns, journal.operation)
         regular_count = max(settings.client_count(len(nodes)), len(nodes))  # Every node needs one.
         self._pool = ClientPool(nodes, regular_count, settings.max_clients)
 
@@ -108,7 +116,7 @@ class Clients:
     def send_scripted(self, invocation: Invocation) -> None:
         """Send one operation now. If it names no node, the nodes take turns."""
         node = self._nodes[self.tally.invoked % len(self._nodes)]
-        self._submit(DueOperation(invocation, self._host.now_ns()), node)
+        self._submit(DueOperation(invocation, self._clock.now_ns()), node)
 
     def end_load(self) -> None:
         """Stop generating operations. Those under way may still end."""
@@ -122,7 +130,7 @@ class Clients:
         invocation = msgspec.structs.replace(invocation, probe=self._is_load_running)
         if invocation.probe:
             self.pending_probes += 1
-        self._submit(DueOperation(invocation, self._host.now_ns()), node if node in self._nodes else self._nodes[0])
+        self._submit(DueOperation(invocation, self._clock.now_ns()), node if node in self._nodes else self._nodes[0])
 
     def send_final_reads(self, reads: list[Invocation]) -> None:
         """Send final reads once, one after another on each client of the experiment file."""
@@ -157,7 +165,7 @@ class Clients:
         outcome = outcome_of(self._workload, pending.invocation, reply)
         # An info outcome, such as an error "timeout", does not show that the node works.
         if outcome.type != "info":
-            self._last_reply_ns[pending.node] = self._host.now_ns()
+            self._last_reply_ns[pending.node] = self._clock.now_ns()
             self._silent_nodes.discard(pending.node)
 
         if outcome.type == "fail" and self._may_redirect(pending, reply):
@@ -175,13 +183,13 @@ class Clients:
         """
         client = self._pool.find(client_id)
         if client is not None and client.pending is not None:
-            client.pending.delivered_ns = self._host.now_ns()
+            client.pending.delivered_ns = self._clock.now_ns()
 
     def adapter_answered(self, client_id: str, msg_id: int | None, service_ns: int) -> None:
         """Note that the adapter is about to send its answer, for which the service itself took `service_ns`."""
         pending = self._find_pending(client_id, msg_id)
         if pending is not None:
-            pending.measure_overhead(self._host.now_ns(), service_ns)
+            pending.measure_overhead(self._clock.now_ns(), service_ns)
 
     def may_have_sent(self, client_id: str, msg_id: int | None) -> bool:
         """Return whether this client may have sent a request with that msg_id.
@@ -249,14 +257,14 @@ class Clients:
                 for _ in range(self._settings.burst):
                     self._generate(due_ns, next(turns))
 
-        self._host.call_at(due_ns, arrive)
+        self._clock.call_at(due_ns, arrive)
 
     def _generate(self, due_ns: int, client: Client) -> None:
         """Choose the operation that is due at this client's node. Any idle client of that node may send it."""
         invocation = self._workload.next(client.number, self._random)
         if invocation is None:
             return
-        lag_ns = self._host.now_ns() - due_ns
+        lag_ns = self._clock.now_ns() - due_ns
         due = DueOperation(invocation, due_ns, lag_ns)
         self._count_lag(lag_ns)
 
@@ -310,7 +318,7 @@ class Clients:
 
     def _assign_next(self, client: Client) -> None:
         """Have a free client send its next operation, or return it to the pool if there is none."""
-        now_ns = self._host.now_ns()
+        now_ns = self._clock.now_ns()
         self._expire_backlog(client.home, now_ns)
         due = self._take_next(client, now_ns)
         if due is None:
@@ -342,10 +350,10 @@ class Clients:
 
     def _invoke(self, client: Client, due: DueOperation) -> None:
         node = due.invocation.node or client.home
-        now_ns = self._host.now_ns()
+        now_ns = self._clock.now_ns()
         # The timeout starts now, even if the operation has waited in the backlog. Its answer may then come too late to
         # count as available, but it still tells the checks whether the operation took effect.
-        timer = self._host.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
+        timer = self._clock.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
         client.pending = PendingOperation(
             client, due.invocation, node, sent_ns=now_ns, cancel_timeout=timer.cancel, lag_ns=due.lag_ns
         )
@@ -358,7 +366,7 @@ class Clients:
         body = self._workload.request(pending.invocation) | {"msg_id": pending.client.msg_id}
         if pending.invocation.extra:
             body |= pending.invocation.extra
-        self._host.send(pending.client.id, pending.node, body)
+        self._route_request(pending.client.id, pending.node, body)
 
     # Asking another node after a refusal, with `retry = "elsewhere"`.
 
@@ -381,7 +389,7 @@ class Clients:
 
     def _try_next_node(self, pending: PendingOperation) -> bool:
         """Send an operation to the next node after a pause. Return False if it would time out before that."""
-        resend_ns = self._host.now_ns() + REDIRECT_PAUSE_NS
+        resend_ns = self._clock.now_ns() + REDIRECT_PAUSE_NS
         if resend_ns >= pending.sent_ns + self._timeout_ns:
             return False
         position = self._nodes.index(pending.node)
@@ -393,7 +401,7 @@ class Clients:
             if self._find_pending(client_id, msg_id) is pending:  # It may have ended during the pause.
                 self._send(pending)
 
-        self._host.call_at(resend_ns, resend)
+        self._clock.call_at(resend_ns, resend)
         return True
 
     # Ending an operation.
@@ -440,13 +448,13 @@ class Clients:
     def _schedule_retry(self, invocation: Invocation, home: str) -> None:
         """Send an operation again after a pause. Metrics count only the first attempt, so retries hide no outage."""
         retry = msgspec.structs.replace(invocation, probe=True, retries=invocation.retries + 1)
-        due = DueOperation(retry, self._host.now_ns() + retry.retries * BACKOFF_NS)
+        due = DueOperation(retry, self._clock.now_ns() + retry.retries * BACKOFF_NS)
 
         def submit() -> None:
             if self._is_load_running:
                 self._submit(due, home)
 
-        self._host.call_at(due.time_ns, submit)
+        self._clock.call_at(due.time_ns, submit)
 
     def _record_outcome(
         self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int = 0

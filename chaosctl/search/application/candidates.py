@@ -19,7 +19,7 @@ from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.link_faults import Delay, Reset
 from chaosctl.faults.node_faults import Crash
 from chaosctl.runner.drivers.trial_client import CLIENTS_NAME
-from chaosctl.runner.drivers.trial_recovery import RESTART_AFTER
+from chaosctl.runner.drivers.trials import RESTART_AFTER
 from chaosctl.runner.plan import Plan
 from chaosctl.search.application.sites import Site
 

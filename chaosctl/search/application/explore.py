@@ -23,7 +23,6 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.load import load
 from chaosctl.experiment.trial_file import trial_file
-from chaosctl.runner.application.application import contracts_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
@@ -41,7 +40,7 @@ def explore_application(
     """Explore, and save the result. Raises RunError if the application fails without faults."""
     started_s = time.monotonic()
     plan = _plan_without_faults(application)
-    search = FaultSearch(contracts_of(plan.experiment), options, progress)
+    search = FaultSearch(plan, options, progress)
 
     progress.say("Starting the application, and watching it without faults.")
     run = run_on_processes(plan, results_folder, search=search.run)

@@ -9,14 +9,16 @@ suspects are grouped by `Cause`, and each group is reported once.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.effects import Contract, Trace
+from chaosctl.analysis.history.effects import Trace
 from chaosctl.analysis.history.trials import Symptom, TrialRecord, symptom_of
+from chaosctl.runner.application.application import contracts_of
 from chaosctl.runner.drivers.trials import Trials
+from chaosctl.runner.plan import Plan
 from chaosctl.search.application.candidates import Candidate
 from chaosctl.search.application.selection import FaultSelection
 from chaosctl.search.explore import ExploreOptions
@@ -77,10 +79,10 @@ class Suspect:
 class FaultSearch:
     """The state of a search. It stays valid if `run` is cancelled."""
 
-    def __init__(self, contracts: Mapping[str, Contract], options: ExploreOptions, progress: Progress) -> None:
-        self.selection = FaultSelection(options.occurrences)
+    def __init__(self, plan: Plan, options: ExploreOptions, progress: Progress) -> None:
+        self.selection = FaultSelection(plan, options.occurrences)
         self.finished_trials: dict[Candidate, TrialRecord] = {}
-        self._contracts = contracts
+        self._contracts = contracts_of(plan.experiment)
         self._options = options
         self._progress = progress
         self._suspects: dict[Candidate, Suspect] = {}
@@ -103,7 +105,7 @@ class FaultSearch:
             else:
                 self._progress.show(status)
 
-            self.finished_trials[candidate] = await runner.run(candidate.as_fault())
+            self.finished_trials[candidate] = await runner.run_trial(candidate.as_fault())
             self.update_suspects(runner.application.traces, runner.clock.now_ns())
         self._progress.say("Waiting for late work.")
 

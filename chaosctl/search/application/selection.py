@@ -7,6 +7,7 @@ samples have gets no fault, and the report says so.
 
 from chaosctl.runner.drivers.trial_client import MessageKind, TrialClient
 from chaosctl.runner.drivers.trials import MAX_OUTCOME_ATTEMPTS, SAMPLE_COUNT, Sample, Trials
+from chaosctl.runner.plan import Plan
 from chaosctl.search.application.candidates import Candidate, list_candidates
 from chaosctl.search.application.sites import Site, find_sites
 
@@ -17,13 +18,14 @@ MAX_NAMED_MESSAGES = 3
 class FaultSelection:
     """The faults to try, and what they leave out. It is empty until `select` has run."""
 
-    def __init__(self, max_occurrences: int) -> None:
+    def __init__(self, plan: Plan, max_occurrences: int) -> None:
         self.sites: list[Site] = []
         self.candidates: list[Candidate] = []
         self.untested_notes: list[str] = []
         """Sentences on what is left out by design. They do not prevent a pass."""
         self.missed_services: list[str] = []
         """Services that take part in every request, and yet have no site. They do prevent a pass."""
+        self._plan = plan
         self._max_occurrences = max_occurrences
 
     async def select(self, runner: Trials) -> None:
@@ -40,7 +42,7 @@ class FaultSelection:
 
         # A request may repeat a message many times. `--occurrences` limits the repeats that get faults, except commits.
         self.sites = [site for site in all_sites if site.commits or site.nth <= self._max_occurrences]
-        self.candidates = list_candidates(self.sites, runner.plan)
+        self.candidates = list_candidates(self.sites, self._plan)
 
         covered_kinds = {site.message for site in all_sites}
         repeated_kinds = {site.message for site in all_sites if site not in self.sites}
@@ -52,7 +54,7 @@ class FaultSelection:
 
         covered_services = _services_of(covered_kinds)
         self.missed_services = sorted(always_active_services - covered_services)
-        if uncovered := [service for service in runner.plan.subject.placement if service not in covered_services]:
+        if uncovered := [service for service in self._plan.subject.placement if service not in covered_services]:
             self.untested_notes.append(f"Services in which no request could be followed: {', '.join(uncovered)}.")
 
     async def _sample_each_outcome(self, runner: Trials, operation: str) -> list[list[Sample]]:

@@ -247,14 +247,16 @@ def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
     run(scenario)
 
 
-@pytest.mark.parametrize(("is_adapter", "parent_state"), [(False, STOPPED), (True, SLEEPING)])
-def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, is_adapter, parent_state):
+@pytest.mark.parametrize(("pauses_only_children", "parent_state"), [(False, STOPPED), (True, SLEEPING)])
+def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, pauses_only_children, parent_state):
     """PostgreSQL's first process accepts connections. If it went on, a paused server would serve new clients."""
 
     async def scenario(cluster):
         command = ("sh", "-c", "sleep 1000 & echo $$; echo $!; wait")
         settings = Settings(directory=str(cluster.folder / "data"))
-        cluster.runtime.start(Launch("db", 0, command, settings, has_detached_children=True, is_adapter=is_adapter))
+        cluster.runtime.start(
+            Launch("db", 0, command, settings, has_detached_children=True, pauses_only_children=pauses_only_children)
+        )
         await cluster.wait_until(lambda: len(cluster.lines["db"]) == 2)
         parent, child = cluster.lines["db"]
 

@@ -12,16 +12,18 @@ once, and a value that was written must be read back. For a key-value store, the
 These operations are part of the history, at time 0, because later reads may see what they wrote.
 """
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any, TypeGuard, cast
 
 import msgspec
 import trio
+from msgspec.structs import replace
 
 from chaosctl.analysis.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.experiment.model import SystemTable
 from chaosctl.node.messages import ErrorCode, error_name
+from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.key_value import KeyValueOptions
 from chaosctl.runner.workloads.mergeable import Set
@@ -49,28 +51,24 @@ WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 
 
 class Preflight:
-    """Sends operations one at a time. The outcome of each must be passed to `saw_outcome`."""
+    """Sends operations one at a time, and raises RunError if the file does not fit a service or it does not serve."""
 
-    def __init__(
-        self,
-        system: SystemTable,
-        workload: Workload,
-        clients: Clients,
-        finish_operations: Callable[[], Awaitable[None]],
-    ) -> None:
+    def __init__(self, system: SystemTable, workload: Workload, clients: Clients, clock: RunClock) -> None:
         name = system.client_facing_services()[0]  # All of them have the operations of the same workload.
+        self._system = system
         self._service = system.services[name]
         self._table_path = ".".join(system.path_of(name))
         self._workload = workload
         self._clients = clients
-        self._finish_operations = finish_operations
+        self._clock = clock
         self._http_requests = self._service.operations  # Empty if `service.kind` names a driver.
         self._written_values: list[Any] = []
         self._deadline = 0.0
         self._last_outcome: Operation | None = None
+        clients.on_outcome.append(self._saw_outcome)
 
-    async def run(self, random: Random) -> None:
-        """Try all operations. Raises RunError if the file does not fit the service, or it does not serve in time."""
+    async def try_workload(self, random: Random) -> None:
+        """Try all operations of a workload whose meaning chaosctl knows, and compare their results."""
         self._deadline = trio.current_time() + self._service.start_timeout
         untried = set(self._http_requests or self._workload.operations)
         if self._service.endpoints:  # chaosctl did not start this service, so it may have old data.
@@ -79,8 +77,20 @@ class Preflight:
             untried -= await self._try_register(random)
         await self._try_remaining(untried, random)
 
-    def saw_outcome(self, row: Operation) -> None:
-        self._last_outcome = row
+    async def try_declared_operations(self, timeout_ns: int) -> None:
+        """Repeat each operation of each service until it succeeds. What it means shows only in its effects."""
+        for name, service in self._system.services.items():
+            for operation in service.operations:
+                deadline_ns = self._clock.now_ns() + timeout_ns
+                while error := await self._error_of_declared(operation):
+                    if error[0] == error_name(ErrorCode.NOT_SUPPORTED) or self._clock.now_ns() >= deadline_ns:
+                        why = "no answer within workload.timeout" if error[0] == "net-timeout" else error[-1]
+                        raise RunError(f"{'.'.join(self._system.path_of(name))}.operations.{operation}: {why}")
+                    await trio.sleep(READ_RETRY_S)
+
+    async def _error_of_declared(self, operation: str) -> Sequence[Any] | None:
+        row = await self._complete(replace(self._workload.scripted(operation, None), extra={"preflight": {}}))
+        return row.error if row else ["net-timeout"]
 
     # What is tried.
 
@@ -226,30 +236,36 @@ class Preflight:
             self._written_values.append(self._workload.request(invocation)[field])
         if self._http_requests:
             invocation = self._with_expectation(invocation, must_find_value_of)
-        self._last_outcome = None
-        self._clients.send_scripted(invocation)
-        await self._finish_operations()
-        row = self._last_outcome
+        row = await self._complete(invocation)
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
             # For an HTTP service, the text already names the key to correct in the file. For a driver, we add the key.
             error = row.error[1]
             raise RunError(f"{self._table_path}.kind: {as_sentence(error)}" if self._service.kind else error)
         return row
 
+    async def _complete(self, invocation: Invocation) -> Operation | None:
+        """Send an operation as it is, and return its outcome."""
+        self._last_outcome = None
+        self._clients.send_scripted(invocation)
+        await self._clock.wait_while(lambda: not self._clients.is_idle)
+        return self._last_outcome
+
+    def _saw_outcome(self, _invocation: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
+        self._last_outcome = row
+
     def _with_expectation(self, invocation: Invocation, after: str) -> Invocation:
         """Attach what the answer should contain.
 
-        The *adapter*, which turns operations into HTTP requests, does the comparison. Only it sees the HTTP body, so
-        only it can explain a mismatch.
+        The adapter does the comparison. Only it sees the HTTP body, so only it can explain a mismatch.
         """
         shape = self._expected_shape(invocation.f)
         expected = msgspec.to_builtins(Expectation(shape, self._written_values, after)) if shape else {}
-        return msgspec.structs.replace(invocation, extra={"preflight": expected})
+        return replace(invocation, extra={"preflight": expected})
 
     def _follow_up(self, operation: str, value: Any) -> Invocation:
         """Return an operation for the node that answered last: others may be followers that refuse it."""
         node = self._last_outcome.node if self._last_outcome else None
-        return msgspec.structs.replace(self._workload.scripted(operation, value), node=node)
+        return replace(self._workload.scripted(operation, value), node=node)
 
     def _expected_shape(self, operation: str) -> Shape | None:
         """Return what kind of value an operation returns; None if it need not return any."""

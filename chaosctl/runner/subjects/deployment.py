@@ -1,0 +1,151 @@
+"""A subject during one run: how it starts, how it is tried before the faults, and how its data is read at the end."""
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from chaosctl.analysis.history.records import FaultRow
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.placement import NodesByRole
+from chaosctl.faults.schedule import Schedule
+from chaosctl.node.seeds import random_stream
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.cluster.router import Router
+from chaosctl.runner.cluster.servers import Servers
+from chaosctl.runner.drivers.driver import Driver, Timed
+from chaosctl.runner.health import Health
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Workload
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import to_ns
+
+if TYPE_CHECKING:
+    from chaosctl.runner.drivers.trials import Search
+    from chaosctl.runner.runtimes.processes import Processes
+
+MAX_QUOTED_CHARS = 60
+"""How much of a malformed line is quoted if the system does not start."""
+
+MAX_NAMES_SHOWN = 3
+"""How many nodes with the same start error are named. The message only counts the others."""
+
+
+class Parts(NamedTuple):
+    """What every run has, whatever its subject."""
+
+    experiment: Experiment
+    seed: int
+    placement: NodesByRole
+    workload: Workload
+    settle_ns: int
+    recovery_timeout_ns: int
+    clock: RunClock
+    journal: Journal
+    members: Members
+    servers: Servers
+    router: Router
+    clients: Clients
+
+
+class Deployment:
+    """The steps of a run in which subjects differ, in the order in which the `Conductor` takes them."""
+
+    every_node_serves = False
+    """Whether no node may leave an operation to its leader, so that each must serve again after a fault."""
+
+    def __init__(self, parts: Parts) -> None:
+        self.parts = parts
+        self.health = Health(parts.workload, every_node_serves=self.every_node_serves)
+        parts.clients.on_outcome.append(self.health.saw_outcome)
+        self.recovery = Recovery(
+            self.health,
+            parts.clients,
+            parts.workload,
+            parts.members,
+            parts.journal,
+            parts.clock,
+            random=random_stream(parts.seed, "recovery"),
+            timeout_ns=parts.recovery_timeout_ns,
+        )
+
+    # Before the faults.
+
+    async def carry_traffic(self, runtime: "Processes") -> None:
+        """Carry the messages that do not pass through the router, until cancelled."""
+
+    async def start(self) -> None:
+        """Start servers and nodes, and return when they are ready. Raises RunError if too many are not."""
+        await self.parts.servers.start_all()
+        for nodes in filter(None, self.parts.experiment.system.start_order()):
+            await self.parts.members.start_all(nodes)
+            if not self._can_go_on():
+                raise RunError(self._why_not_ready())
+
+    def _can_go_on(self) -> bool:
+        """Return whether the run continues without the nodes that failed to start."""
+        return self.parts.members.is_any_up()
+
+    async def preflight(self) -> None:
+        """Try what the file says about the subject. Raises RunError, so that a wrong file never gets a verdict."""
+
+    # The faults.
+
+    def make_driver(self, schedule: Schedule, search: "Search | None") -> Driver:
+        """Return the driver that the file asks for. If that is `Trials`, a `search` may choose them."""
+        return Timed(self.parts.clock, to_ns(self.parts.experiment.duration))
+
+    def saw_fault(self, row: FaultRow) -> None:
+        if row.phase in ("applied", "healed"):
+            self.health.saw_fault(row.time)
+
+    def saw_node_exit(self, node: str, status: int) -> None:
+        """Tell the clients that were waiting for the node's answers."""
+        self.parts.clients.node_crashed(node)
+
+    # After the faults.
+
+    async def read_finally(self) -> None:
+        """Let the system settle, then send the last operations of the history."""
+        await self.parts.clock.sleep(self._settle_ns())
+        await self.recovery.wait(self.recovery.read_finally)
+
+    def _settle_ns(self) -> int:
+        return self.parts.settle_ns
+
+    async def wait_for_writes(self) -> None:
+        """Wait until all operations succeed again. The history is closed by now."""
+        await self.recovery.wait(self.recovery.wait_for_all)
+
+    # A failed start.
+
+    def _why_not_ready(self) -> str:
+        """Return the error message for a failed start, which names each reason once."""
+        members = self.parts.members
+        nodes_by_reason: dict[str, list[str]] = {}
+        for node in members.names:
+            if node in members.start_failures:
+                reason = members.start_failures[node] + self._stdout_hint(node)
+                nodes_by_reason.setdefault(reason, []).append(node)
+        reasons = (f"{_abbreviate(nodes)} {reason}" for reason, nodes in nodes_by_reason.items())
+        return "the system did not start: " + "; ".join(reasons)
+
+    def _stdout_hint(self, node: str) -> str:
+        """Return a clause about the first invalid line that a node wrote before time 0, or "" if it wrote none."""
+        malformed = self.parts.journal.first_malformed_lines.get(node)
+        if malformed is None:
+            return ""
+        line = malformed.line[:MAX_QUOTED_CHARS]
+        advice = malformed.why if line.startswith("{") else "write log lines to stderr"
+        return f", and wrote {line!r} to stdout, which is not a message: {advice}"
+
+
+Deploy = Callable[[Parts], Deployment]
+
+
+def _abbreviate(names: Sequence[str]) -> str:
+    """Return a list such as "n1, n2, n3 and 4 more"."""
+    hidden_count = len(names) - MAX_NAMES_SHOWN
+    shown = ", ".join(names[:MAX_NAMES_SHOWN])
+    return f"{shown} and {hidden_count} more" if hidden_count > 0 else shown

@@ -1,0 +1,57 @@
+"""A kind of subject that chaosctl does not ship, made of this module and one line in the registry."""
+
+import sys
+
+from chaosctl.experiment.load import load
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.cluster.launch import NodeProgram
+from chaosctl.runner.plan import make_plan
+from chaosctl.runner.run import run_on_processes
+from chaosctl.runner.subjects import SUBJECTS
+from chaosctl.runner.subjects.deployment import Deployment
+from chaosctl.runner.subjects.subject import Subject
+
+EXPERIMENT = """
+name = "snippet"
+duration = "300ms"
+system = { command = ["replaced-below"], nodes = 1 }
+workload = { kind = "echo", rate = 20, timeout = "20s" }
+"""
+
+ECHO_SOURCE = """
+import json, sys
+for line in sys.stdin:
+    request = json.loads(line)
+    body = request["body"] | {"type": request["body"]["type"] + "_ok", "in_reply_to": request["body"]["msg_id"]}
+    print(json.dumps({"src": request["dest"], "dest": request["src"], "body": body}), flush=True)
+"""
+
+
+class SnippetDeployment(Deployment):
+    async def preflight(self):
+        self.parts.clients.send_scripted(self.parts.workload.scripted("echo", "preflight"))
+        await self.parts.clock.wait_while(lambda: not self.parts.clients.is_idle)
+
+
+class SnippetSubject(Subject):
+    """`system.snippet`: the source code of a node."""
+
+    default_grace_s = 0.125
+    deployment_class = SnippetDeployment
+
+    def node_program(self):
+        return NodeProgram((sys.executable, "-c", self.experiment.system.snippet))
+
+
+def test_a_new_kind_of_subject_runs_with_its_own_program_defaults_and_preflight(monkeypatch, tmp_path):
+    monkeypatch.setitem(SUBJECTS, "snippet", f"{__name__}:SnippetSubject")
+    experiment = load(EXPERIMENT, catalogue())
+    system = experiment.system.model_copy(update={"command": None, "snippet": ECHO_SOURCE})
+
+    run = run_on_processes(make_plan(experiment.model_copy(update={"system": system}), seed=1), tmp_path)
+
+    answers = [row for row in run.recording.operations if row.type == "ok"]
+    assert run.recording.complete
+    assert run.recording.info.grace == 0.125
+    assert (answers[0].time, answers[0].value) == (0, "preflight")
+    assert answers[-1].time > 0
