@@ -369,6 +369,10 @@ class Schedule:
             self._arm_to_act(planned, point, node)
         planned.windows.clear()
         planned.why_not_started = "its point was never reached"
+        if planned.fault.at or planned.fault.after:
+            planned.why_not_started = (
+                f"pass number {point.nth} of its point did not come after the fault was due. Passes count from time 0"
+            )
 
     def _arm_to_act(self, planned: PlannedFault, point: TriggerPoint, node: str) -> None:
         """Make a node crash or stall by itself, once per window.

@@ -17,7 +17,9 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.events import node_events
+from chaosctl.analysis.history.downtimes import own_exits
+from chaosctl.analysis.history.event_types.runner import Exited, Started
+from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import known_until_ns, leader_at, terms_of
 from chaosctl.analysis.history.recording import Recording
@@ -51,7 +53,14 @@ class Fact(NamedTuple):
 def facts_of(run: StoredRun) -> list[Fact]:
     """Return all facts of a run in order of time."""
     recording = run.recording
-    facts = [*_faults(recording), *_leaders(recording), *_outages(recording), *_network_loss(run), *_lost_writes(run)]
+    facts = [
+        *_faults(recording),
+        *_exits(recording),
+        *_leaders(recording),
+        *_outages(recording),
+        *_network_loss(run),
+        *_lost_writes(run),
+    ]
     return sorted((Fact(time_ns, printable(text)) for time_ns, text in facts), key=attrgetter("time_ns"))
 
 
@@ -109,8 +118,22 @@ def _describe_end(start: FaultRow, active: Counter[tuple[str, str]]) -> str:
     if freed and start.kind in ("crash", "pause"):
         verb = "restart" if start.kind == "crash" else "resume"
         return f"{name_nodes(freed)} {verb}{'s' if len(freed) == 1 else ''}"
-    subject = f"the {start.kind}" if start.name == start.kind else f'{start.kind} "{start.name}"'
+    noun = start.kind if start.kind in ("partition", "delay", "loss", "reset", "stall") else f"{start.kind} fault"
+    subject = f"the {noun}" if start.name == start.kind else f'{noun} "{start.name}"'
     return f"{subject} {'heals' if start.kind == 'partition' else 'ends'}"
+
+
+def _exits(recording: Recording) -> Iterator[Fact]:
+    """Yield when a node ended although no crash was injected, as after a disk error, and when it started again."""
+    exits = {(event.node, event.time) for event in own_exits(recording)}
+    exited = set()
+    for event in events_of(recording, Exited, Started):
+        if isinstance(event, Exited) and (event.node, event.time) in exits:
+            exited.add(event.node)
+            yield Fact(event.time, f"{event.node} exits on its own")
+        elif isinstance(event, Started) and event.node in exited:
+            exited.remove(event.node)
+            yield Fact(event.time, f"{event.node} starts again")
 
 
 def _leaders(recording: Recording) -> Iterator[Fact]:
@@ -128,7 +151,7 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
 def _outages(recording: Recording) -> Iterator[Fact]:
     """Yield the worst outage between the start of a fault and the next: of each side, or else of the whole system.
 
-    That is an outage of all operations, unless one kind alone was unserved for more than twice as long.
+    That is an outage of all operations, unless one kind alone was unserved for more than 1.5 times as long.
     """
     demand = demand_of(recording)
     phases = demand.phases
@@ -139,17 +162,23 @@ def _outages(recording: Recording) -> Iterator[Fact]:
             is_told_by_side = not outage.side and any(phases.side_at(n, outage.start_ns) for n in recording.info.nodes)
             if outage.seconds >= MIN_OUTAGE_S and not is_told_by_side:
                 key = (bisect_right(fault_starts_ns, outage.start_ns), outage.side)
-                worst[key] = max(worst.get(key, outage), outage, key=lambda one: one.seconds * (1 if one.f else 2))
+                worst[key] = max(worst.get(key, outage), outage, key=lambda one: one.seconds * (1 if one.f else 1.5))
 
     answers: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
     for outage in worst.values():
+        if outage.only_call is not None:  # One operation says nothing about the other nodes or operations.
+            invoked = outage.only_call.invoked
+            yield Fact(outage.start_ns, f'one "{invoked.f}" operation at {invoked.node} is not served')
+            continue
         subject = f'"{outage.f}" operations' if outage.f else "clients"
         if outage.side:
             nodes = [node for node in recording.info.nodes if node in outage.side.nodes]
             subject += f" {'at' if outage.f else 'of'} {name_nodes(nodes)}"
         yield Fact(outage.start_ns, f"{subject} are not served for {span_text(outage.seconds)}")
         if outage.next_answer_ns is not None:
-            answers[Fact(outage.next_answer_ns, f"{subject} are served again")] = None
+            # If clients were idle after the outage, the system may have been back before this answer.
+            verb = "are served again" if outage.next_answer_ns == outage.end_ns else "get their next answer"
+            answers[Fact(outage.next_answer_ns, f"{subject} {verb}")] = None
     yield from answers
 
 

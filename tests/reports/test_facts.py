@@ -170,10 +170,17 @@ def check_every_line(folder):
 
     for time, text in lines:
         outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (\S+) (m?s))'
+        text = text.replace("get their next answer", "are served again")  # noqa: PLW2901 - both name an answer.
         if match := re.fullmatch(outage, text):
             f, nodes, number, unit = match.groups()
             length = number and float(number) * {"ms": 1e6, "s": 1e9}[unit]
             files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
+        elif match := re.fullmatch(r'one "(.+)" operation at (.+) is not served', text):
+            calls = [call for call in files.calls if (call["f"], call["node"]) == match.groups()]
+            assert any(call["due"] <= time <= call["end"] for call in calls)
+        elif match := re.fullmatch("(.+) (exits on its own|starts again)", text):
+            event = "exited" if "exits" in text else "started"
+            assert (time, match[1], event) in [(row["time"], row["node"], row["event"]) for row in files.events]
         elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
             files.check_lost_writes(time, int(match[1]))
         else:
@@ -181,7 +188,7 @@ def check_every_line(folder):
             assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
     outages = json.loads((folder / "metrics.json").read_text()).get("longest-unavailability", {"values": []})["values"]
     longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
-    assert longest_s < 0.1 or any(" not served " in text for _, text in facts)
+    assert longest_s < 0.1 or any(" not served" in text for _, text in facts)
     return [text for _, text in facts]
 
 
@@ -202,6 +209,13 @@ def test_every_line_follows_from_the_files(name, tmp_path):
 def test_every_line_follows_from_the_files_of_a_run_with_servers(name, on_processes):
     need(*SERVERS[name])
     check_every_line(on_processes(name).finished.folder)
+
+
+def test_node_that_a_disk_error_ends_is_listed(tmp_path):
+    fault = 'faults=[{kind="disk", mode="fsync-error", target="leader", at="1s", duration="500ms"}]'
+    lines = check_every_line(simulate_into(tmp_path, "raft/crash", [fault, "expect.thresholds=[]"]))
+    assert any(line.endswith("exits on its own") for line in lines)
+    assert "the disk fault ends" in lines
 
 
 def test_loss_of_the_network_is_listed(tmp_path):
@@ -227,7 +241,7 @@ def test_leader_crash_lists_successor_and_outage(store):
         "1000 n2 (leader) crashes",
         "1000 clients are not served for 142 ms",
         "1120 n1 leads (term 2)",
-        "1152 clients are served again",
+        "1152 clients get their next answer",
         "2000 n2 restarts",
     ]
 
@@ -241,7 +255,7 @@ def test_outage_of_one_operation_on_one_side_names_both(store):
         "1000 a partition isolates n3",
         '1000 "write" operations at n3 are not served for 902 ms',
         "2000 the partition heals",
-        '2002 "write" operations at n3 are served again',
+        '2002 "write" operations at n3 get their next answer',
     ]
 
 

@@ -19,6 +19,7 @@ import msgspec
 from chaosctl.analysis.history.event_types.consensus import Suspected, SuspicionChange, Trusted
 from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.records import END_OF_TIME
 from chaosctl.analysis.history.spans import Span, intersect_spans
@@ -169,3 +170,18 @@ def _downtime_spans(recording: Recording, node: str) -> list[Span]:
     """Return the spans in which a node had no process, within the run."""
     spans = [(downtime.died_ns, downtime.started_ns) for downtime in downtimes_of(recording).get(node, [])]
     return intersect_spans(spans, [(0, recording.info.end_ns)])
+
+
+def own_exits(recording: Recording) -> list[Exited]:
+    """Return the exits that no crash caused: a node gave up after a disk error, or has a bug."""
+    crashes = defaultdict(list)
+    for fault in Phases.of(recording).faults:
+        for node in fault.row.targets if fault.row.kind == "crash" else ():
+            crashes[node].append(fault)
+    killed = {(event.node, event.incarnation) for event in events_of(recording, Killed)}
+    return [
+        event
+        for event in events_of(recording, Exited)
+        if (event.node, event.incarnation) not in killed
+        and not any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
+    ]

@@ -107,6 +107,8 @@ class Outage(NamedTuple):
     """When such an operation was answered in time again, if ever. That is later than `end_ns` if clients were idle."""
     f: str
     """The kind of operation; empty for all kinds together."""
+    only_call: Call | None
+    """Its operation, if it has only one."""
     side: Side | None = None
     """The side of a partition that the operations were sent to; None for all nodes together."""
 
@@ -183,6 +185,7 @@ def _find_outages(recording: Recording, calls: Sequence[Call], f: str) -> list[O
     gap_ends_ns = [*answers_ns, demand.phases.end_ns]  # Gap number i ends with answer number i.
 
     spans_by_gap: dict[int, Span] = {}
+    only_calls: dict[int, Call | None] = {}
     for call in filter(demand.is_unserved, calls):
         since_ns = max(demand.attributed_time_ns(call), demand.startup_end_ns)
         until_ns = min(call.ended_ns, call.deadline_ns)
@@ -193,11 +196,12 @@ def _find_outages(recording: Recording, calls: Sequence[Call], f: str) -> list[O
         for gap in range(first_gap, last_gap + 1):
             start_ns = since_ns if gap == first_gap else answers_ns[gap - 1]
             end_ns = min(until_ns, gap_ends_ns[gap])
+            only_calls[gap] = None if gap in only_calls else call
             known_start_ns, known_end_ns = spans_by_gap.get(gap, (start_ns, end_ns))
             spans_by_gap[gap] = (min(start_ns, known_start_ns), max(end_ns, known_end_ns))
 
     return [
-        Outage(start_ns, end_ns, answers_ns[gap] if gap < len(answers_ns) else None, f)
+        Outage(start_ns, end_ns, answers_ns[gap] if gap < len(answers_ns) else None, f, only_calls[gap])
         for gap, (start_ns, end_ns) in sorted(spans_by_gap.items())
         if start_ns < end_ns
     ]

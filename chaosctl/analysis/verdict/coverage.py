@@ -57,6 +57,7 @@ START_ADVICE = {
     "but only": "Lower when.nth, or raise duration",
     "none matched": "Change its `when`",
     "never reached": "Change its `when`",
+    "count from time 0": "Use when.nth alone, without `at` or `after`",
     "it follows": "Let that fault end earlier, or raise duration",
 }
 """How to start a fault, by words in the reason that the schedule has logged."""

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
@@ -88,11 +89,12 @@ def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagra
     steps = list(_Drawing(recording, scene, threads, wall, entries).steps())
     lifelines = _lifelines(recording, steps, wall)
     names = [lifeline.name for lifeline in lifelines]
+    hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
     far_side = [position for position, name in enumerate(names) if wall and name in wall.row.groups[1]]
     return Diagram(
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
-        caption="Heartbeats, polls and other operations are left out.",
+        caption=f"Heartbeats, polls{hidden_nodes} and other operations are left out.",
         faults=phases.faults,
         terms=terms_of(recording),
         wall=(far_side[0], wall) if wall and far_side and far_side[0] else None,
@@ -167,7 +169,8 @@ def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
     during = [
         call for call in workload_calls(recording) if scene.start_ns <= call.ended_ns and call.due_ns <= scene.end_ns
     ]
-    unserved = [call for call in during if not call.is_in_time][:1]
+    # An operation that was overdue long before the fault failed for another reason.
+    unserved = [call for call in during if not call.is_in_time and call.due_ns > scene.start_ns - MARGIN_NS // 10][:1]
     takeover = next((term for term in terms_of(recording) if scene.start_ns < term.start_ns <= scene.end_ns), None)
     if takeover is not None:
         since_ns, node = takeover.start_ns, takeover.node
@@ -225,6 +228,7 @@ class _Drawing:
         self._threads = threads
         self._entries = entries
         self._terms = terms_of(recording)
+        self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
         self._far_side = wall.row.groups[1] if wall else []
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._clients = {row.client for row in recording.operations}
@@ -276,6 +280,10 @@ class _Drawing:
                     yield self._operation_step(entry, unread.pop(entry.index))
                 case FaultRow():
                     yield from self._fault_steps(entry)
+                case Sent() if entry.lost_because in ("loss", "cut") and entry is self._replies.get(entry.thread):
+                    client = FAR_CLIENT if entry.row.process in self._far_side else CLIENT
+                    arrow = self._arrow(entry, entry.row.time, "", is_late=False)
+                    yield replace(arrow, receivers=(client,), lost=frozenset([client]), topic="")
                 case Sent() if self._is_shown(entry):
                     yield self._arrow(entry, entry.row.time, "delayed" if _is_late(entry) else "", is_late=False)
                 case Delivered(message=message) if self._is_shown(message):
@@ -380,7 +388,7 @@ class _Drawing:
     def _event_steps(self, event: Emitted) -> Iterator[Note]:
         row = event.row
         if row.role == RUNNER:
-            if row.event == "exited" and row.fields.get("expected") is False and self._is_in_scene(row.time):
+            if row.event == "exited" and (row.node, row.time) in self._own_exits and self._is_in_scene(row.time):
                 text = "exits on its own"
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=Rank.ESSENTIAL)
             return
