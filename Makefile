@@ -20,16 +20,18 @@ MUTANTS := --seed 1 --count 50
 # Tests start hundreds of processes. Without cached bytecode, each would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test setup conformance databases findings soak violations versions bench browser servers clean docs
+.PHONY: demo test lint setup conformance databases findings soak violations versions bench browser servers clean docs
 
 demo: $(VENV)/.installed  ## A partition loses acknowledged withdrawals, and one changed line prevents it.
 	@$(BIN)/python examples/split-brain/demo.py
 
-test: $(VENV)/.developer  ## Run before each commit: ruff, mypy, and the tests that need only Python.
+test: $(VENV)/.developer  ## The tests that need only Python. Before each commit, run `make lint test`.
+	$(PYTEST) -m '$(TESTS)'
+
+lint: $(VENV)/.developer  ## ruff and mypy.
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
-	$(PYTEST) -m '$(TESTS)'
 
 conformance: $(VENV)/.developer  ## The long tests: more seeds, every experiment on processes, every command in the docs.
 	$(CONFORMANCE) -n auto -m '(conformance or scaled) and not processes'; simulated=$$?; \

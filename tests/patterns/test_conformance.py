@@ -1,7 +1,7 @@
 """Every experiment ends as its file expects, in both runtimes.
 
-`make test` simulates one experiment per pattern. CI adds a third of the others, and a sample on processes. `make
-conformance` simulates the rest, and runs all of them on processes.
+CI simulates one experiment per pattern and a third of the others, and runs a sample on processes. `make conformance`
+simulates the rest, and runs all of them on processes. In `make test`, the golden transcripts cover each pattern.
 """
 
 import tomllib
@@ -34,9 +34,8 @@ def runtimes_of(name: str) -> list[str]:
 
 
 def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
-    if name in BUILT_IN and library.is_starting_point(name):
-        return []
-    return [pytest.mark.thorough if name in BUILT_IN - HEAVY and number % 3 == 0 else pytest.mark.conformance]
+    is_sampled = name in BUILT_IN - HEAVY and (number % 3 == 0 or library.is_starting_point(name))
+    return [pytest.mark.thorough if is_sampled else pytest.mark.conformance]
 
 
 @pytest.mark.parametrize(
