@@ -29,6 +29,7 @@ from chaosctl.reports.searches import compare_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
+from chaosctl.runner.subjects import subject_of
 from chaosctl.search.compare import Column, Comparison, create_folder, fill_columns, keep_worst_runs, simulate_job
 from chaosctl.search.compare_document import as_document, describe_regressions, exit_code_of_regressions
 from chaosctl.search.compare_on_processes import prepare_process_runs
@@ -130,7 +131,7 @@ def compare(
 
 
 def _can_simulate(experiment: Experiment) -> bool:
-    return "simulation" in experiment.expect.runtimes and not experiment.system.is_external
+    return "simulation" in experiment.expect.runtimes and subject_of(experiment).default_runtime == "simulation"
 
 
 def _print_regressions(regressions: Sequence[str]) -> None:

@@ -91,10 +91,10 @@ def sweep(
     codes = [exit_code_of(comparison) for comparison in comparisons]
 
     for plan in plans:
-        is_external = plan.experiment.system.is_external
+        is_simulated = plan.subject.default_runtime == "simulation"
         seed_count = seeds  # With only a time limit, this stays None: as many seeds as fit.
         if seeds is None and limit_s is None:
-            seed_count = DEFAULT_REAL_SEEDS if is_external else DEFAULT_SIMULATED_SEEDS
+            seed_count = DEFAULT_SIMULATED_SEEDS if is_simulated else DEFAULT_REAL_SEEDS
         options = SweepOptions(
             first_seed=first_seed, count=seed_count, seconds=limit_s, until_fail=until_fail, swarm=swarm
         )
@@ -102,7 +102,7 @@ def sweep(
         if check_determinism:
             code = _check_determinism(plan.experiment, options, worker_count, as_json=as_json)
         else:
-            pool = ProcessRunner(results) if is_external else simulation_pool(run_seed, dask, worker_count)
+            pool = simulation_pool(run_seed, dask, worker_count) if is_simulated else ProcessRunner(results)
             code = _sweep_experiment(plan.experiment, options, results, pool, as_json=as_json, as_html=as_html)
         codes.append(code)
         if code is ExitCode.INTERRUPTED:

@@ -48,15 +48,14 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
         return
     yield from _unsupported_operations(run)
 
-    # Only an application has the check `effects`, which counts what each request left behind, such as payments.
-    is_application = "effects" in verdict.checks
+    effects = verdict.checks.get("effects")
     if verdict.verdict == "pass":
-        if is_application:
-            yield verdict.checks["effects"].why  # It says how long chaosctl waited for late duplicates.
+        if effects:
+            yield effects.why  # It says how long chaosctl waited for late duplicates.
         return
 
     failed_checks = {name for name, check in verdict.checks.items() if check.result == "fail"}
-    if not run.recording.info.sees_messages and not is_application and not verdict.as_expected:
+    if not run.recording.info.sees_messages and not effects and not verdict.as_expected:
         yield from _weaker_promises(run, verdict, failed_checks)
         yield from _undeclared_lease(run, failed_checks)
     yield from _broadcast_storm_hint(run)

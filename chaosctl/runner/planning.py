@@ -9,7 +9,6 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.programs import resolve_programs
 from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput, Diagnostic
 
@@ -44,13 +43,13 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     `seed` defaults to the experiment's seed, or else a random one. If `simulate` is None, built-in patterns are
     simulated and the user's programs run as processes. Raises BadInput if the experiment cannot use that runtime.
     """
+    subject = subject_of(experiment)
     if simulate is None:
-        simulate = not experiment.system.is_external
+        simulate = subject.default_runtime == "simulation"
     _require_allowed_runtime(experiment, path, simulate=simulate)
-    if simulate and (why_not := subject_of(experiment).why_not_simulated(path)):
+    if simulate and (why_not := subject.why_not_simulated(path)):
         raise BadInput(f"{path}: {why_not}")
-    if experiment.system.is_external:
-        experiment = resolve_programs(experiment, path)
+    experiment = subject.with_programs_located(path)
 
     if seed is None:
         seed = experiment.seed

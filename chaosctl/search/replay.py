@@ -23,6 +23,7 @@ from chaosctl.analysis.history.files.log_files import read_lines
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.subjects import subject_of
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.support.errors import BadInput
 
@@ -60,7 +61,7 @@ def replay(folder: Path) -> Replay:
     if metadata.get("runtime") != "simulation":
         raise BadInput(f"{folder}: ran on {metadata.get('runtime')}. Only simulations can be repeated.")
     experiment = recorded_experiment(run)
-    if experiment.system.pattern is None:
+    if subject_of(experiment).default_runtime != "simulation":
         raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
 
     plan = make_plan(experiment, int(metadata["seed"]))

@@ -23,6 +23,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
 from chaosctl.runner.slow_motion import run_slow_enough
+from chaosctl.runner.subjects import subject_of
 from chaosctl.search.reduction import Reduction, ValueChange, with_script
 from chaosctl.search.single_messages import has_random_messages, with_constant_latency, with_single_messages
 from chaosctl.support.errors import BadInput, RunError
@@ -128,18 +129,17 @@ class _RunSummary(NamedTuple):
 def _reproduce(experiment: Experiment) -> ShrinkResult:
     """Run the original experiment until it fails, and return it as the first result. Raises BadInput otherwise."""
     plan = _plan(experiment)
-    is_real_system = experiment.system.is_external
-    if not is_real_system:
+    runtime = _RUNTIMES[plan.subject.default_runtime]
+    if runtime.is_repeatable:
         # A run may end too early to prove a failure, such as replicas that never agree again.
         # `simulate_to_verdict` then extends it, and we shrink that longer plan.
         plan = simulate_to_verdict(plan, None).plan
 
-    for _ in range(RUNS_PER_PROPOSAL if is_real_system else 1):
-        summary = _run_on_processes(plan) if is_real_system else _simulate(plan)
+    for _ in range(runtime.runs_per_proposal):
+        summary = runtime.run(plan)
         if summary.violated:
             return ShrinkResult(_starting_point(plan, summary.violated), summary.violated, summary.why)
-    where = f"in {RUNS_PER_PROPOSAL} runs" if is_real_system else "in simulation"
-    raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {summary.why}")
+    raise BadInput(f"{experiment.name}: no check fails {runtime.where} with seed {experiment.seed}: {summary.why}")
 
 
 class _Shrinker:
@@ -152,19 +152,18 @@ class _Shrinker:
         self._budget = budget
         self._started_s = started_s
         self._progress = progress
-        self._is_real_system = result.experiment.system.is_external
-        self._run_plan = _run_on_processes if self._is_real_system else _simulate
+        self._runtime = _RUNTIMES[subject_of(result.experiment).default_runtime]
 
     def run(self) -> ShrinkResult:
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)
         try:
             reduction.remove_parts()
-            if not self._is_real_system and has_random_messages(reduction.smallest):
+            if self._runtime.is_repeatable and has_random_messages(reduction.smallest):
                 reduction = self._without_chance(result.experiment) or reduction
             reduction.reduce_once()
             while True:
-                if not self._is_real_system and not reduction.smallest.workload.script:
+                if self._runtime.is_repeatable and not reduction.smallest.workload.script:
                     # Replace the random workload with a script, a fixed list of the operations that it has sent.
                     # The next round can then remove these operations one by one.
                     plan = _plan(reduction.smallest)
@@ -219,7 +218,7 @@ class _Shrinker:
         except BadInput:
             return False
 
-        majority = RUNS_PER_PROPOSAL // 2 + 1 if self._is_real_system else 1
+        majority = self._runtime.runs_per_proposal // 2 + 1
         failures = passes = 0
         while max(failures, passes) < majority:
             if self._fails_like_original(self._run_within_budget(plan)):
@@ -239,17 +238,16 @@ class _Shrinker:
             raise _BudgetSpentError
         result.runs += 1
         self._progress(result)
-        return self._run_plan(plan)
+        return self._runtime.run(plan)
 
     def _confirm(self) -> None:
         """Run the final experiment again, to record why and how often it fails."""
         result = self._result
-        runs = CONFIRMATION_RUNS if self._is_real_system else 1
-        summaries = [self._run_plan(_plan(result.experiment)) for _ in range(runs)]
+        summaries = [self._runtime.run(_plan(result.experiment)) for _ in range(self._runtime.confirmation_runs)]
         failures = [summary for summary in summaries if self._fails_like_original(summary)]
         if failures:
             result.why = failures[0].why
-        result.confirmed = len(failures) if self._is_real_system else None
+        result.confirmed = None if self._runtime.is_repeatable else len(failures)
 
 
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
@@ -287,6 +285,29 @@ def _run_on_processes(plan: Plan) -> _RunSummary:
     if run.interrupted:
         raise KeyboardInterrupt
     return _RunSummary(frozenset(run.verdict.violated), run.verdict.why)
+
+
+class _Runtime(NamedTuple):
+    """How a proposal is run, and how often."""
+
+    run: Callable[[Plan], _RunSummary]
+    where: str
+    is_repeatable: bool = True
+    """Whether the seed decides the run, so that one is enough and a script can repeat it."""
+    runs_per_proposal: int = 1
+    confirmation_runs: int = 1
+
+
+_RUNTIMES = {
+    "simulation": _Runtime(_simulate, "in simulation"),
+    "processes": _Runtime(
+        _run_on_processes,
+        f"in {RUNS_PER_PROPOSAL} runs",
+        is_repeatable=False,
+        runs_per_proposal=RUNS_PER_PROPOSAL,
+        confirmation_runs=CONFIRMATION_RUNS,
+    ),
+}
 
 
 def _proposals_without_chance(experiment: Experiment) -> Iterator[Experiment]:

@@ -25,8 +25,8 @@ from chaosctl.faults.link_faults import Delay, LinkFault
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.node.seeds import random_stream
-from chaosctl.node.vocabulary import message_types
-from chaosctl.runner.catalogue import catalogue, pattern_of
+from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput
 
 FieldChanges = dict[str, object]
@@ -81,7 +81,7 @@ def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]
     faults = _choose_faults(experiment.faults, random)
     chosen_names = {fault.name or fault.kind for fault in faults}
     start_times = _StartTimes(experiment, random)
-    message_names = _message_types(experiment)
+    message_names = subject_of(experiment).message_types()
     target = "random"  # The keyword with which each fault chooses its own node when it starts.
     if random.random() < P_SAME_NODE:
         target = random.choice(experiment.system.node_names())
@@ -177,7 +177,7 @@ def _draw_start(fault: FaultTable, experiment: Experiment, start_times: _StartTi
     if fault.when is not None and fault.when.point != EVERY_POINT:
         return {}
     changes: FieldChanges = {"at": start_times.draw()}
-    can_crash_at_point = fault.kind == "crash" and not experiment.system.is_external
+    can_crash_at_point = fault.kind == "crash" and subject_of(experiment).has_points
     if fault.when is not None or (can_crash_at_point and random.random() < P_CRASH_AT_POINT):
         changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
     return changes
@@ -257,14 +257,3 @@ def _draw_link_end(fault: LinkFault, node: str, random: Random) -> FieldChanges:
     if len(open_ends) == 1:
         return {open_ends[0]: node}
     return {"dest": node} if random.random() < 0.5 else {"source": node}
-
-
-def _message_types(experiment: Experiment) -> list[str]:
-    """Return the message types that a pattern's nodes exchange. They are unknown for a user's program."""
-    if (pattern := pattern_of(experiment)) is None:
-        return []
-    # Leave out what nodes exchange with clients: the request for each operation, its "_ok" answer, and errors.
-    operations = [name for kind in pattern.workloads for name in catalogue().workload_operations(kind)]
-    requests = {name.replace("-", "_") for name in operations}
-    client_types = {"error", *requests, *(f"{name}_ok" for name in requests)}
-    return [name for name in message_types(tuple(pattern.roles.values())) if name not in client_types]

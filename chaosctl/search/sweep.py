@@ -30,6 +30,7 @@ from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.recording.source import source_digest
+from chaosctl.runner.subjects import subject_of
 from chaosctl.search.pool import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
@@ -119,7 +120,7 @@ class Sweep:
         Simulations need no rate, because a failing seed fails every time.
         """
         failures = len(self.with_verdict("fail"))
-        if failures == 0 or not self.experiment.system.is_external:
+        if failures == 0 or subject_of(self.experiment).default_runtime == "simulation":
             return None
         return failure_rate_interval(failures, runs=len(self.with_verdict("pass", "fail")))
 
@@ -285,7 +286,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "schema": SCHEMA_VERSION,
         "experiment": state.experiment.name,
         "system": state.experiment.system.text(),
-        "runtime": "processes" if state.experiment.system.is_external else "simulation",
+        "runtime": subject_of(state.experiment).default_runtime,
         "expected": state.experiment.expect.verdict,
         "as_expected": code == ExitCode.PASSED,
         "exit_code": int(code),

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Literal, Self
+from typing import Self
 
 import msgspec
 import trio
@@ -28,6 +28,7 @@ from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.source import source_digest
 from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
+from chaosctl.runner.subjects.subject import RuntimeName
 from chaosctl.support.error_messages import cannot_write, converting_errors
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.text import printable
@@ -36,8 +37,6 @@ MAX_STDERR_LINES = 5
 """Lines of a failed node's stderr that a run error quotes."""
 
 MAX_STDERR_LINE_CHARS = 300
-
-RuntimeName = Literal["processes", "simulation"]
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import server_of
 from chaosctl.patterns import load_pattern
+from chaosctl.runner.catalogue import load_workload
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.cluster.servers import ServerState, create_servers
 from chaosctl.runner.recording.lateness import TimeLimit
@@ -43,6 +44,8 @@ class PatternDeployment(Deployment):
 class PatternSubject(Subject):
     """`system.pattern`: built in, or a file of the user."""
 
+    default_runtime = "simulation"
+    has_points = True
     deployment_class = PatternDeployment
 
     def __init__(self, experiment: Experiment) -> None:
@@ -82,12 +85,24 @@ class PatternSubject(Subject):
     def _with_own_checks(self, names: list[str]) -> list[str]:
         return [*self.pattern.checks, "durable-answers", "progress", *names]
 
+    def message_types(self) -> list[str]:
+        # Leave out what nodes exchange with clients: the request for each operation, its "_ok" answer, and errors.
+        operations = [name for kind in self.pattern.workloads for name in load_workload(kind).operations]
+        requests = {name.replace("-", "_") for name in operations}
+        client_types = {"error", *requests, *(f"{name}_ok" for name in requests)}
+        return [
+            name for name in vocabulary.message_types(tuple(self.pattern.roles.values())) if name not in client_types
+        ]
+
     # What it needs from the machine.
 
     def _servers_with_disk_faults(self) -> frozenset[str]:
         disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
         targets = {name for fault in disk_faults for name in target_names(fault.target)}
         return frozenset(server_of(node) for node in self.databases) & targets
+
+    def with_programs_located(self, file: Path) -> Experiment:
+        return self.experiment
 
     def node_timeouts(self) -> list[TimeLimit]:
         if self.server_kinds:

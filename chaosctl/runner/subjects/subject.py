@@ -8,7 +8,7 @@ better.
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
@@ -18,6 +18,7 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.cluster.router import Router
 from chaosctl.runner.cluster.servers import ServerState
+from chaosctl.runner.programs import resolve_programs
 from chaosctl.runner.recording.lateness import TimeLimit
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deploy, Deployment
@@ -27,6 +28,8 @@ from chaosctl.services.servers.system import DEFAULT_FAILURE_TIMEOUT_S
 if TYPE_CHECKING:
     from chaosctl.node.node import Node
     from chaosctl.runner.runtimes.simulated_node import SimulatedHost
+
+RuntimeName = Literal["processes", "simulation"]
 
 
 class Subject:
@@ -40,6 +43,10 @@ class Subject:
     rare_events: tuple[str, ...] = ()
     """Events that some run of a sweep should show, or else it has missed a path of the code."""
 
+    default_runtime: RuntimeName = "processes"
+    """Where it runs if the user does not choose, as in sweeps and shrinking."""
+    has_points = False
+    """Whether its code has named points, at which a fault can wait."""
     can_run_slower = False
     """Whether slow motion is possible. External programs always keep real time."""
 
@@ -85,7 +92,18 @@ class Subject:
         """Add the checks that need no mention. A file that expects nothing gets none."""
         return [*names, "answers", "progress"] if names or self.experiment.expect.thresholds else []
 
+    def message_types(self) -> list[str]:
+        """Return the types of the messages between its nodes, as far as they are known before a run."""
+        return []
+
     # What it needs from the machine.
+
+    def with_programs_located(self, file: Path) -> Experiment:
+        """Return the experiment with absolute paths for the programs that `file` names.
+
+        Raises BadInput if this machine lacks one of them.
+        """
+        return resolve_programs(self.experiment, file)
 
     def node_timeouts(self) -> list[TimeLimit]:
         """Return the timeouts of the nodes. If the file does not show them, assume a typical one."""
