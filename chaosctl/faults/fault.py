@@ -23,7 +23,7 @@ class Fault(FaultTable):
     """
 
     at_point: ClassVar[PointAction] = "report"
-    """What a node does at a point, a named step in its code, that triggers this fault.
+    """What a node does at a point that triggers this fault.
 
     With "report" it only tells the runner, which applies the fault. With "crash" or "stall" it acts by itself.
     """

@@ -8,8 +8,8 @@ and applies it, and at 4 s it ends it. A fault with a trigger (`when`) first tak
 
 When the workload ends, all faults end, and those that never happened are logged with the reason.
 
-A crash or stall at a *point*, a named step in a node's code, takes another path. The runner would react too late, so
-`_arm_to_act` tells the node in advance. The node acts by itself, and `saw_point` then records the occurrence.
+A crash or stall at a point takes another path. The runner would react too late, so `_arm_to_act` tells the node in
+advance. The node acts by itself, and `saw_point` then records the occurrence.
 """
 
 from __future__ import annotations

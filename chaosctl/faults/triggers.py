@@ -7,7 +7,7 @@ With `probability = 0.5`, the trigger ignores a random half of the matches. What
 the kind of trigger:
 
 - Messages of nodes share one count. But if both `from` and `to` are given, each link has its own.
-- The messages of an *application*, a user's own services, are named by labels such as "COMMIT". All links share one
+- The messages of an application are named by labels such as "COMMIT". All links share one
   count, because chance decides which replica gets a request. With `with_id`, each client request has its own count.
 - Events share one count.
 - A point is a named step in a node's code. The node itself counts how often it passes there.

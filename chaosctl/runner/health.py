@@ -8,7 +8,7 @@ Some systems serve writes only at their leader. Nothing declares this, so `Healt
 writes before the first fault, while n2 *rejected* them with an error of its own, such as "not the leader". After n1 has
 crashed, n2 serves writes and n1 rejects them. That system has recovered, although one route still fails.
 
-`recovery.py` sends extra operations, called *probes*, on the routes that have yet to show their recovery.
+`recovery.py` sends probes on the routes that have yet to show their recovery.
 """
 
 from collections import defaultdict

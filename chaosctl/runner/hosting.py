@@ -16,7 +16,6 @@ from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from chaosctl.runner.assembly import Site, assemble
 from chaosctl.runner.conductor import Conductor
-from chaosctl.runner.event_limit import max_events_per_s
 from chaosctl.runner.interrupts import Interrupts
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recording.journal import record_limit
@@ -35,6 +34,18 @@ LONG_RUN_NS = 60 * NS_PER_S
 
 Main = Callable[[Conductor], Awaitable[None]]
 """Takes a run through its phases, as `run.conduct` does."""
+
+MAX_EVENTS_PER_LINK = 3_000
+"""Simulated events per second that a link between two nodes may cause: three messages per millisecond."""
+
+MAX_EVENTS_PER_REQUEST = 50
+"""Simulated events per node that a request may cause; the patterns need up to 15."""
+
+MIN_ANSWER_TIME_S = 0.005
+"""A workload without a `rate` sends each request after the last answer. We assume that this takes at least so long."""
+
+MAX_EVENTS_PER_S = NS_PER_S
+"""The virtual clock cannot count more than one event per nanosecond."""
 
 
 def host_on_processes(
@@ -82,8 +93,7 @@ def host_simulation_in_memory(
 ) -> None:
     """Run `main` in a simulation that may be one of thousands.
 
-    With `report_points`, nodes report each *named point* that they pass: a place in their code, such as just before a
-    sync, at which a search can later crash them.
+    With `report_points`, nodes report each point that they pass, so that a search can later crash them there.
     """
     # Collect the garbage of the previous run now, and raise the threshold so that Python rarely collects during this
     # one. A collection is cheap between runs, when few young objects are alive. This makes searches about 10 % faster.
@@ -124,7 +134,7 @@ def _host_simulation(
                 plan.seed,
                 root_task,
                 plan.subject.simulate_node,
-                max_events_per_s(plan),
+                _max_events_per_s(plan),
                 is_interrupted=lambda: status.interrupted,
             )
     except LimitReached as limit:
@@ -140,3 +150,17 @@ async def _run_and_update_status(main: Main, conductor: Conductor, status: RunSt
         status.end_ns = conductor.grace_end_ns or conductor.journal.now_ns()
         for (node, problem), count in sorted(conductor.journal.problems.items()):
             status.problems.setdefault(node, {})[problem] = count
+
+
+def _max_events_per_s(plan: Plan) -> int:
+    """Return the highest mean rate of events that a simulation may have before it is stopped as a runaway.
+
+    The limit is generous: it lets every node talk to every other at full speed, and take part in every request.
+    """
+    workload = plan.experiment.workload
+    requests_per_s = workload.rate
+    if requests_per_s is None:
+        requests_per_s = workload.client_count(len(plan.subject.serving_nodes)) / MIN_ANSWER_TIME_S
+    node_count = len(plan.subject.nodes)
+    events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST
+    return min(MAX_EVENTS_PER_S, round(node_count * events_per_node))

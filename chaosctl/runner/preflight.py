@@ -218,11 +218,11 @@ class Preflight:
         # A refusal, such as a conflict, shows that the operation works. But a release comes from the client that has
         # just acquired the lock, so a correct service has no reason to refuse it.
         may_refuse = invocation.f != "release"
-        if _is_ok(row) or (may_refuse and _error_name(row) in ORDINARY_REFUSALS):
+        error = row.error if row is not None and row.error else ["net-timeout"]
+        if _is_ok(row) or (may_refuse and error[0] in ORDINARY_REFUSALS):
             return True
         if trio.current_time() > self._deadline:
-            error = row.error[-1] if row is not None and row.error else "net-timeout"
-            why = "no complete answer within workload.timeout" if error == "net-timeout" else error
+            why = "no complete answer within workload.timeout" if error[-1] == "net-timeout" else error[-1]
             raise RunError(f"no {invocation.f} succeeded in {self._service.start_timeout:g} s: {why}")
         await trio.sleep(RETRY_S)
         return False
@@ -285,10 +285,6 @@ class Preflight:
 
 def _is_ok(row: Operation | None) -> TypeGuard[Operation]:
     return row is not None and row.type == "ok"
-
-
-def _error_name(row: Operation | None) -> str:
-    return str(row.error[0]) if row is not None and row.error else ""
 
 
 def _value_of(operation: Invocation | Operation) -> Any:

@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, Generic, TypeVar
 
-from chaosctl.runner.recording.source import source_digest
+from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.search.pool import JobFailure, JobRunner, Pool, core_count
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput

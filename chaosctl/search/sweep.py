@@ -29,7 +29,7 @@ from chaosctl.analysis.history.files.search_documents import SeedGroup, SweepDoc
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.runner.recording.source import source_digest
+from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.pool import JobFailure, JobRunner
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, record_seed

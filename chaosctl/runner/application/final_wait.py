@@ -1,8 +1,7 @@
 """Decides how long to wait for the effects of an application at the end of a run.
 
-An *effect* is something that a request must cause, such as a row in the table of payments. A missing effect may only be
-late: a job queue can bring work back after minutes, and then sometimes twice. So `application.py` keeps taking
-*readings*, which list the effects and count the pending work, until one of these ends the wait:
+A missing effect may only be late: a job queue can bring work back after minutes, and then sometimes twice. So
+`application.py` keeps taking readings until one of these ends the wait:
 
     idle        no work is pending, and the readings have not changed for `settle_ns`
     timeout     the work that is left has not decreased for `timeout_ns` plus `settle_ns`

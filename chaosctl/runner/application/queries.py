@@ -1,11 +1,11 @@
 """Reads the state of an application with the queries of `[expect.effects]` and `[expect.pending]`.
 
-An *effect* query lists the IDs of the requests that have had some effect, such as a row in the table of payments. A
-*pending* query counts unfinished work, such as the messages in a queue.
+The first kind lists the IDs of the requests that have had some effect. The second counts unfinished work, such as the
+messages in a queue.
 
-Each service runs beside an *adapter*, a process of chaosctl. Only adapters are inside the application's network, so the
-runner asks them to run the queries. Queries and results bypass the faults, and are not operations of the history. A
-result comes back in a file, because it may be longer than a line of the node protocol.
+Only adapters are inside the application's network, so the runner asks them to run the queries. Queries and results
+bypass the faults, and are not operations of the history. A result comes back in a file, because it may be longer than a
+line of the node protocol.
 """
 
 from itertools import count

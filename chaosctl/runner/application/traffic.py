@@ -1,7 +1,7 @@
 """Labels the messages of an application, and shows them to triggers, observers and the message log.
 
-An *application* is a system of several services. Their messages come from the TCP proxy as bytes, and those of clients
-from the router. A *label* says what a message does, such as a commit, so that a fault's *trigger* can wait for it.
+The messages of services come from the TCP proxy as bytes, and those of clients from the router. A *label* says what a
+message does, such as a commit, so that a fault's trigger can wait for it.
 
 Each client request has an ID, and a message that contains the ID belongs to that request. So does the rest of its
 *exchange*: a request with its answer, a whole transaction, or a delivery with its ack. For example, a COMMIT contains

@@ -1,10 +1,7 @@
 """Receives the reports that nodes address to the runner: events, syncs, named points and problems.
 
-A *named point* is a place in a node's code, such as just before a sync. A fault can *arm* it, and the node then reports
-when it gets there. Reports bypass the network, so no fault can drop them.
-
-Faults and scripted operations may have a *trigger*: an event, a point or a message that they wait for. The listener
-records each report, and then shows it to these triggers. It also shows them the messages that the router passes on.
+Reports bypass the network, so no fault can drop them. The listener records each one, and then shows it to the triggers
+of faults and scripted operations. It also shows them the messages that the router passes on.
 """
 
 from typing import Any

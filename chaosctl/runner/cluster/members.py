@@ -2,8 +2,8 @@
 
     down --start--> starting --init_ok--> up --kill or exit--> down
 
-Each start is a new *incarnation*, whose first message is `init`. That message bypasses the network, so no fault drops
-it. Some workloads follow it with a *greeting*, such as Maelstrom's `topology`, which the node must answer too.
+The first message of each incarnation is `init`. That message bypasses the network, so no fault drops it.
+Some workloads follow it with a *greeting*, such as Maelstrom's `topology`, which the node must answer too.
 
 A process exits some time after it is killed. So a crash of n1 goes like this: `kill` marks n1 as down and exiting.
 `restart` may come before the process is gone, and then only leaves a pending restart. When the runtime reports the
@@ -26,9 +26,9 @@ from chaosctl.node.event import TERMINATED
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.cluster.launch import LaunchConfig
-from chaosctl.runner.cluster.node_stderr import NodeStderr
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, Runtime
+from chaosctl.runner.runtimes.stderr_log import NodeStderr
 from chaosctl.support.errors import USER_ERROR_PREFIX, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 

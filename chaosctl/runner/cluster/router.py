@@ -226,7 +226,9 @@ class Router:
             if drop_reason == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
                 self._refuse_connection(message.source, line)
         elif self._logs_messages:
-            self._log_delivered(message, delivery, now_ns)
+            time_ns = now_ns - self._journal.zero_ns
+            row = MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults))
+            self._journal.message(row)
 
     def _deliver(self, message: MessageInTransit, line: bytes) -> DropReason | None:
         """Pass a line to its destination. Return None on success."""
@@ -300,10 +302,6 @@ class Router:
             body=envelope.body,
         )
         self._journal.message(row)
-
-    def _log_delivered(self, message: MessageInTransit, delivery: Delivery, now_ns: int) -> None:
-        time_ns = now_ns - self._journal.zero_ns
-        self._journal.message(MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults)))
 
     def _log_dropped(self, message: MessageInTransit, why: str, faults: list[int]) -> None:
         if not self._logs_messages:

@@ -1,8 +1,7 @@
 """The backend servers of a pattern on real processes: one database per node, and a message broker.
 
-A *pattern* is an algorithm written for chaosctl, such as a saga, whose storage is normally simulated. It can run on
-real PostgreSQL, MariaDB or Redis instead, and this module controls those servers. Faults can hit a server and its node
-separately. Data lives below `servers/` in the run's folder and is removed afterwards; logs stay.
+A pattern's storage is normally simulated, but can be a real PostgreSQL, MariaDB or Redis. Faults can hit a server and
+its node separately. Data lives below `servers/` in the run's folder and is removed afterwards; logs stay.
 
 A server that should run is restarted whenever it exits, because a start can fail: the child processes of a killed
 PostgreSQL keep its data locked for a moment. If a server never comes back, the verdict does not blame the pattern for

@@ -10,6 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cache
+from glob import glob
+from hashlib import blake2b
 from pathlib import Path
 from typing import Self
 
@@ -25,7 +28,6 @@ from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.service import transport_of
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.recording.source import source_digest
 from chaosctl.runner.recording.trust import trust
 from chaosctl.runner.result import RunStatus
 from chaosctl.runner.subjects.subject import RuntimeName
@@ -37,6 +39,8 @@ MAX_STDERR_LINES = 5
 """Lines of a failed node's stderr that a run error quotes."""
 
 MAX_STDERR_LINE_CHARS = 300
+
+PACKAGE_FOLDER = Path(__file__).resolve().parents[2]
 
 
 @dataclass(frozen=True)
@@ -147,3 +151,14 @@ class RunFolder:
 
     def _stderr_log(self, node: str) -> Path:
         return self.path / "nodes" / node / "stderr.log"
+
+
+@cache
+def source_digest() -> str:
+    """Return sixteen hex digits that change with any module, by which replays and resumed sweeps notice new code."""
+    digest = blake2b(digest_size=8)
+    for name in sorted(glob("**/*.py", root_dir=PACKAGE_FOLDER, recursive=True)):  # Faster than pathlib.
+        with open(f"{PACKAGE_FOLDER}/{name}", "rb", buffering=0) as file:
+            content = file.read()
+        digest.update(f"{name} {len(content)}\n".encode() + content)
+    return digest.hexdigest()

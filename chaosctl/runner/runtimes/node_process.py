@@ -151,7 +151,7 @@ class Stdout:
 
 
 class PointCounters:
-    """A file that counts how often the node has passed each *point*, a named place in its code.
+    """A file that counts how often the node has passed each point.
 
     A fault can wait for the third pass of a point, and the node may crash and restart before that. So the counts must
     survive SIGKILL. Each point has a line of fixed length, which one `pwrite` replaces.

@@ -1,7 +1,7 @@
 """The runner's ends of a node's pipes, with bounded memory and fair turns.
 
-The *runner* is the main process of a run. It writes to each node's stdin through an `Outbox`, reads its stdout with
-`read_chunks`, and saves its stderr with `copy_to_log`.
+The runner writes to each node's stdin through an `Outbox`, reads its stdout with `read_chunks`, and saves its stderr
+with `copy_to_log`.
 
 Readers take one chunk and then yield to other tasks. A node that floods its stdout therefore blocks on the full pipe;
 it cannot fill the runner's memory or starve other nodes. All descriptors must be non-blocking.

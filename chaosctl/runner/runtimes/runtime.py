@@ -1,7 +1,7 @@
 """The interface through which the runner controls time and nodes, on real processes and in simulation alike.
 
-A runtime knows nothing about protocols or faults. To it, a node is a program that reads and writes lines, and each
-start of a node is a new *incarnation*. `processes.py` and `simulation.py` are the two implementations.
+A runtime knows nothing about protocols or faults. To it, a node is a program that reads and writes lines.
+`processes.py` and `simulation.py` are the two implementations.
 
 All times are *run time*, the clock that the nodes see. In simulation it jumps from event to event. On processes it is
 real time divided by `slowdown`. A *stall* is a time in which a process could have run, but the machine gave it no CPU.

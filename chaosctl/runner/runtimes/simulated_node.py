@@ -1,7 +1,7 @@
 """A simulated node, with crashes and pauses that behave like SIGKILL and SIGSTOP.
 
-The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each start of the
-node is an *incarnation*, and gets a new `SimulatedHost`. Only the `Machine` survives from one to the next.
+The node's code reaches the world only through its *host*, which gives it time, a disk and an output. Each incarnation
+gets a new `SimulatedHost`. Only the `Machine` survives from one to the next.
 
 A killed process runs no cleanup code, but a cancelled task does. So a crash first marks the host as exited: after that,
 the node's `finally` blocks cannot send, store or sleep. A pause defers the node's input and timers until it resumes.
@@ -49,7 +49,7 @@ class Machine(msgspec.Struct):
     name: str
     disk: MemoryDisk
     points: dict[str, int] = msgspec.field(default_factory=dict)
-    """How often the node has passed each point, a named place in its code. Counted only if a fault waits there."""
+    """How often the node has passed each point. Counted only if a fault waits there."""
     stderr: list[str] = msgspec.field(default_factory=list)
 
 

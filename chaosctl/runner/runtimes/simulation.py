@@ -1,8 +1,8 @@
 """The deterministic runtime: all nodes are tasks of one `trio.run`, with a virtual clock and disks in memory.
 
 A run is a pure function of the experiment, the seed and the code. Time passes only from one *event* to the next: an
-event is a callback on the clock, such as the arrival of a message. Each start of a node, called an *incarnation*, runs
-on a new `SimulatedHost`.
+event is a callback on the clock, such as the arrival of a message. Each incarnation of a node runs on a new
+`SimulatedHost`.
 
 The nodes' output passes through a queue, so `on_line` is never called from inside `deliver`, `kill` or a node's `send`.
 Real processes behave in the same way, so the runner needs no special case.

@@ -8,7 +8,16 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, NODE_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
+import msgspec
+
+from chaosctl.support.errors import (
+    ADAPTER_EXIT_PREFIX,
+    BUG_PREFIX,
+    NODE_EXIT_PREFIX,
+    REFUSAL_PREFIX,
+    SERVICE_EXIT_PREFIX,
+    USER_ERROR_PREFIX,
+)
 
 EDGE_BYTES = 4096
 """How much is read from the start and from the end of a log."""
@@ -66,3 +75,43 @@ def _likely_cause(lines: list[str]) -> str:
         if ERROR_LINE.search(line) and not is_stack_frame:
             return line
     return node_lines[-1]
+
+
+class NodeStderr(msgspec.Struct, frozen=True):
+    """What the latest process of a node wrote to stderr.
+
+    chaosctl's own code says why it exits in its last line. A prefix tells a bug in chaosctl from an error in the user's
+    code, and from a refusal to run.
+    """
+
+    excerpt: StderrExcerpt
+    has_prefix: bool
+    """See `NodeProgram.explains_its_exit`."""
+
+    @property
+    def bug(self) -> str | None:
+        return self._last_line_after(BUG_PREFIX)
+
+    @property
+    def user_error(self) -> str | None:
+        return self._last_line_after(USER_ERROR_PREFIX)
+
+    @property
+    def refusal(self) -> str | None:
+        return self._last_line_after(REFUSAL_PREFIX)
+
+    def explain(self, failure: str) -> str:
+        """Return a text such as "ended (exit status 1)", followed by the bug or by the first and last line."""
+        if self.bug:
+            return f"{failure} by a bug in chaosctl: {self.bug}"
+        if not self.excerpt.first:
+            return failure
+        text = f"{failure}; its stderr begins with {self.excerpt.first!r}"
+        if self.excerpt.last != self.excerpt.first:
+            text += f" and ends with {self.excerpt.last!r}"
+        return text
+
+    def _last_line_after(self, prefix: str) -> str | None:
+        if not self.has_prefix or not self.excerpt.last.startswith(prefix):
+            return None
+        return self.excerpt.last.removeprefix(prefix) or None

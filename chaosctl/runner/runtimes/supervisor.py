@@ -1,6 +1,6 @@
 """The runner's handle on the supervisor, a helper process that starts nodes and kills them when the runner exits.
 
-The runner, the main process of a run, cannot fork nodes itself: forking is unsafe once trio or threads are running. The
+The runner cannot fork nodes itself: forking is unsafe once trio or threads are running. The
 supervisor's own code is in `_supervising.py`. The two talk over a Unix socket, one JSON object per line:
 
     runner       Start                       Forget

@@ -1,9 +1,9 @@
 """Workloads, which choose the operations of a run, and the clients that send them.
 
 - `workload`: the base class. Start here. Most other modules define one workload, or a family of them.
-- `clients`: sends the operations at the times from `arrivals`, through the clients of a `client_pool`.
+- `clients`: sends the operations when they are due, through the clients of a `client_pool`.
 - `replies`: decides whether a reply means that the operation happened, did not happen, or may have happened.
-- `operation_log`: writes the operations to the history, the record that checks and metrics read.
+- `operation_log`: writes the operations to the history.
 """
 
 WORKLOADS: dict[str, str] = {

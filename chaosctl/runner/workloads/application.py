@@ -2,9 +2,9 @@
 
 Other workloads know their operations in advance. This one learns them from the experiment file, in `declare`.
 
-Each operation has a new ID, by which the checks later find its *effects*, such as a row in a database. The replicas of
-a service take turns. A retry goes to the next replica with the same ID, as behind a load balancer, so it tests whether
-the application executes a request twice.
+Each operation has a new ID, by which the checks later find its effects. The replicas of a service take turns. A retry
+goes to the next replica with the same ID, as behind a load balancer, so it tests whether the application executes a
+request twice.
 """
 
 from collections.abc import Mapping

@@ -12,15 +12,15 @@ partition. With `rate = 100`, a write goes through these steps:
 This is an open loop: operations are due whether or not earlier ones have ended. Without a `rate` the loop is closed,
 and a client gets a new operation when its last one has ended.
 
-Besides this load, the runner has the clients send probes, which test the system around a fault and count in no metric,
-and final reads, which show the checks what the system has kept.
+Besides this load, the runner has the clients send probes and final reads.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
-from itertools import cycle
+from itertools import count, cycle
+from random import Random
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -31,13 +31,11 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
-from chaosctl.runner.workloads.arrivals import arrivals
 from chaosctl.runner.workloads.client_pool import Client, ClientPool, PendingOperation
-from chaosctl.runner.workloads.final_reads import FinalReads
 from chaosctl.runner.workloads.operation_log import OperationLog, Sender
 from chaosctl.runner.workloads.replies import outcome_of, outcome_without_reply
 from chaosctl.runner.workloads.workload import Body, Invocation, Outcome, Workload
-from chaosctl.support.units import NS_PER_MS, to_ns
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 REDIRECT_PAUSE_NS = 5 * NS_PER_MS
 """A client that is refused without a hint waits this long before it tries the next node."""
@@ -55,6 +53,8 @@ MAX_BACKLOG_SHARE = 0.9
 RATE_NOT_KEPT = "chaosctl could not keep the rate"
 ALL_CLIENTS_BUSY = "all clients were busy (workload.max_clients)"
 NODE_IS_SILENT = "the node had stopped answering"
+
+ARRIVALS_PER_BLOCK = 4
 
 
 class Clients:
@@ -176,7 +176,7 @@ class Clients:
         return True
 
     def adapter_received(self, client_id: str) -> None:
-        """Note that a request has reached the adapter, the process that translates it for a real service.
+        """Note that a request has reached the adapter.
 
         A duplicate of the request may overwrite this with a later time. That is safe: the overhead then seems smaller,
         so latency metrics never leave out too much.
@@ -501,3 +501,46 @@ class OutcomeCallback(Protocol):
     """Is told how an operation ended. `first_node` is the node that it was sent to, before any redirect."""
 
     def __call__(self, invocation: Invocation, first_node: str, sent_ns: int, row: Operation, /) -> None: ...
+
+
+def arrivals(rate: float, random: Random) -> Iterator[int]:
+    """Yield ascending times in nanoseconds for ever, `rate` per second.
+
+    The times depend on the seed alone, and not on the system's answers. A load generator that waits for answers sends
+    least while the system is at its worst, and so hides the outage that it should measure. Gil Tene calls this
+    coordinated omission ("How NOT to Measure Latency", 2013).
+
+    Time is divided into equal blocks, and each block has the same number of arrivals at random times. At a rate of 100,
+    each block of 40 ms has four.
+
+    Evenly spaced operations would rarely overlap, and so would find few races. Fully random times (a Poisson process)
+    do overlap, but the number of operations during an outage would depend on luck. With blocks, operations overlap, and
+    an outage of half the run still meets half of them.
+    """
+    block_ns = ARRIVALS_PER_BLOCK / rate * NS_PER_S
+    for block in count():
+        for offset in sorted(random.random() for _ in range(ARRIVALS_PER_BLOCK)):
+            yield round((block + offset) * block_ns)
+
+
+class FinalReads:
+    """The final reads of a round: those still `unsent`, and those left `unanswered` for the next round."""
+
+    def __init__(self) -> None:
+        self.unsent: deque[Invocation] = deque()
+        self.unanswered: list[Invocation] = []
+
+    def start_round(self, reads: list[Invocation]) -> None:
+        self.unanswered = []
+        self.unsent.extend(reads)
+
+    def postpone(self, read: Invocation) -> None:
+        """Leave a read that got no answer for the next round, with all unsent reads for the same node.
+
+        Those would probably each wait for a timeout too.
+        """
+        if read.node:
+            self.unanswered += [other for other in self.unsent if other.node == read.node]
+            self.unsent = deque(other for other in self.unsent if other.node != read.node)
+        # This read goes last. If it is the only one that fails, the others then get their turn in the next round.
+        self.unanswered.append(read)

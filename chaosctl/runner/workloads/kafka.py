@@ -10,7 +10,7 @@ test parse them to choose the owner of a log.
     commit_offsets          {"1": 5}           the same
     list_committed_offsets  ["1"]              {"1": 5}
 
-When the load has ended, *final reads* show the checks what each node has kept. A poll returns messages from a given
+When the load has ended, final reads show the checks what each node has kept. A poll returns messages from a given
 offset on, but not necessarily all of them. So the final reads poll each node repeatedly, until it has returned every
 known message or makes no progress.
 

@@ -3,8 +3,7 @@
 As in Jepsen, each operation has two rows. The first has the type "invoke". The second has "ok" if the operation took
 effect, "fail" if it did not, and "info" if that is unknown.
 
-Two kinds of operations are marked in their rows. *Final reads* read the system's state after the load has ended.
-*Probes* test the system around a fault, and metrics ignore them.
+Final reads and probes are marked in their rows.
 """
 
 from __future__ import annotations

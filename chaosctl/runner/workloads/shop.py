@@ -1,7 +1,7 @@
 """The `shop` workload: customers browse, place and track orders in a shop whose parts agree only eventually.
 
 *Storefronts* take orders, *stocks* hand out the items, and *tills* charge for them. When the load has ended, each of
-these roles returns its own list in a *final read*, and the checks compare the three lists.
+these roles returns its own list in a final read, and the checks compare the three lists.
 
     operation  value                     result
     browse     an item                   the units of that item that each stock has left
