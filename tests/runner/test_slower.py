@@ -168,8 +168,8 @@ def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
 
 def test_a_single_long_sync_is_a_stall_of_its_node():
     runtime = Mock(slowdown=1, now_ns=lambda: 900 * NS_PER_MS, take_delay=lambda: MachineDelay("runner", NS_PER_MS))
-    journal = Mock(zero_ns=0)
-    lateness = Lateness(plan_of(EXPERIMENT), runtime, journal)
+    journal = Mock(zero_ns=0, runtime=runtime)
+    lateness = Lateness(plan_of(EXPERIMENT).tolerance, journal)
 
     lateness.saw_sync("n2", late_ns=300 * NS_PER_MS)
     lateness.record_delays(message_count=10_000)

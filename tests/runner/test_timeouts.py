@@ -76,7 +76,7 @@ def test_a_default_timeout_is_not_saved_but_derived_again():
     saved = dump(plan_of(on_slow_network("raft")).experiment)
 
     assert plan_of(saved).experiment.workload.timeout == 10
-    assert list(plan_of(saved, overrides=["network.latency=1ms"]).timeouts.notes()) == []
+    assert list(plan_of(saved, overrides=["network.latency=1ms"]).subject.timeouts.notes()) == []
 
 
 def test_a_fault_that_comes_before_the_first_election_is_named():
