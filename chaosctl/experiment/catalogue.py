@@ -8,11 +8,12 @@ That keeps `chaosctl validate` quick: it imports only what a file uses.
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from itertools import chain
+from pathlib import Path
 from typing import Any, Protocol
 
 from chaosctl.experiment.model import FaultTable
 from chaosctl.node.pattern import Pattern
-from chaosctl.support.user_code import UserCode
+from chaosctl.support.user_code import UserCode, is_user_file
 
 SystemClass = type[Any]
 """A subclass of `services.servers.system.System`. This package cannot import that one, which is above it."""
@@ -35,11 +36,15 @@ class Catalogue:
     `chaosctl.runner.catalogue.catalogue()` returns the real one. Tests build smaller ones.
     """
 
+    subjects: Collection[str]
+    """The keys of `[system]` that name a subject, such as "pattern"."""
+    load_scope: Callable[[str], type[Any]]
+    """Returns the subclass of `validation.scope.Scope` that has a subject's defaults and validation."""
+
     systems: tuple[str, ...]
     load_system: LoadSystem
 
     patterns: tuple[str, ...]
-    """The protocols that chaosctl runs itself, such as "raft". `systems` are real servers, such as "etcd"."""
     load_pattern: Callable[[str], Pattern]
 
     faults: tuple[str, ...]
@@ -76,3 +81,8 @@ class Catalogue:
     def all_checks(self) -> tuple[str, ...]:
         """Every valid name of a check. The user's own Paxos, for example, may name those of "paxos"."""
         return (*self.checks, *chain.from_iterable(self.checks_by_pattern.values()))
+
+    def find_system(self, kind: Any) -> SystemClass | None:
+        """Return the `System` subclass for a service's `kind`, or None if there is none."""
+        exists = Path(kind).is_file() if is_user_file(kind) else kind in self.systems
+        return self.load_system(kind) if exists else None

@@ -94,9 +94,7 @@ class _Scale:
 
 def _caption(experiment: Experiment) -> str:
     system = experiment.system
-    subject = system.pattern or " ".join(system.command or [])
-    if system.has_services:
-        subject = system.subject
+    subject = " ".join(system.command or ()) or system.subject
     if system.broken:
         subject += f" ({system.broken})"
 

@@ -4,15 +4,15 @@ Loading has these steps:
 
 1. Parse the text, apply the `--set` overrides, and expand `[system.service]` to `[system.services]`.
 2. Read the user's Python files that the experiment names (own_code.py).
-3. Replace secrets by references, add defaults, and convert the bounds of thresholds to numbers.
-4. Build the tables (tables.py), and check the options of the pattern and the workload (options.py).
-5. Check the tables against each other (validation.py and the modules named `*_validation.py`).
-6. Check each alternative value in `[swarm]`, and the options that are a minimum and a maximum.
+3. Pick the `Scope` of the subject (validation/scope.py). Only that class knows what kind of system is tested.
+4. Replace secrets by references, add the subject's defaults, and convert the bounds of thresholds to numbers.
+5. Build the tables (toml/tables.py), and check their options and then the tables against each other (validation/).
+6. Check each alternative value in `[swarm]`, and what else needs a valid experiment.
 
 An error in steps 1 and 2 ends the loading. Steps 3 to 5 continue after an error, so the user sees them all at once.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
@@ -20,11 +20,7 @@ from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Experiment, TableWithOptions
 from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
-from chaosctl.experiment.selection import Selection
 from chaosctl.experiment.service import expand_short_form
-from chaosctl.experiment.service_defaults import add_defaults
-from chaosctl.experiment.thresholds import convert_thresholds
-from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_file
@@ -34,8 +30,7 @@ from chaosctl.experiment.trial_file import find_application, with_application
 from chaosctl.experiment.validation.effects import check_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
 from chaosctl.experiment.validation.options import check_options, duration_options
-from chaosctl.experiment.validation.scope import Scope
-from chaosctl.experiment.validation.services import check_service
+from chaosctl.experiment.validation.scope import Scope, Selection, select_scope
 from chaosctl.experiment.validation.tables import (
     check_expect,
     check_network,
@@ -43,7 +38,8 @@ from chaosctl.experiment.validation.tables import (
     check_top_level,
     check_workload,
 )
-from chaosctl.experiment.values import TomlTable, duration_text, toml_text
+from chaosctl.experiment.validation.thresholds import convert_thresholds
+from chaosctl.experiment.values import TomlTable, toml_text
 from chaosctl.support.errors import BadInput
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
@@ -72,25 +68,28 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     if code:
         catalogue = with_own_names(catalogue, data, diagnostics)
 
+    scope_class = select_scope(data, catalogue)
+
     # These steps change the raw TOML in place.
     _remove_unusable_swarm_keys(data, diagnostics)
     hide_secrets(data)
-    add_defaults(data, catalogue, diagnostics)
+    scope_class.add_defaults(data, catalogue, diagnostics)
     convert_thresholds(data, catalogue, diagnostics)
 
-    selection = Selection.of(data, catalogue)
+    selection = scope_class.select(data, catalogue)
     option_names = {table: struct.__struct_fields__ for table, struct in selection.option_structs.items()}
-    experiment = TableBuilder(catalogue, diagnostics, option_names).build(Experiment, data)
+    experiment = TableBuilder(catalogue, diagnostics, option_names, scope_class.system_table).build(Experiment, data)
     converted_tables = _convert_options(experiment, selection, diagnostics)
-    _check_workload_fits_pattern(experiment, selection, converted_tables, diagnostics)
-    _check_semantics(Scope.of(experiment, catalogue, diagnostics, selection))
+    scope = scope_class(experiment, catalogue, diagnostics, selection)
+    scope.check_options(converted_tables)
+    _check_semantics(scope)
     diagnostics.raise_if_any()
 
     # The remaining checks need an experiment that is valid so far.
     _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
     experiment = experiment.model_copy(update=converted_tables).with_code(code)
-    _check_min_max_options(experiment, selection, diagnostics)
+    scope.check_finished(experiment)
     diagnostics.raise_if_any()
 
     # On a slow network, the default timeout of clients grows.
@@ -121,9 +120,9 @@ def _check_semantics(scope: Scope) -> None:
     """Check the tables against each other. Order matters: later checks skip keys that already have an error."""
     check_top_level(scope)
     check_system(scope)
-    check_network(scope)
     check_workload(scope)
-    check_service(scope)
+    scope.check_subject()
+    check_network(scope)
     check_application(scope)
     check_faults(scope)
     check_expect(scope)
@@ -188,44 +187,3 @@ def _convert_options(
         durations = duration_options(struct)  # type: ignore[arg-type]  # Every class is hashable.
         tables[name] = table.with_options(valid_options, durations & set(valid_options))
     return tables
-
-
-def _check_workload_fits_pattern(
-    experiment: Experiment, selection: Selection, tables: Mapping[str, TableWithOptions], diagnostics: Diagnostics
-) -> None:
-    """Check that the pattern has as many accounts or items as the workload needs.
-
-    Some options exist in both tables. Clients of a bank with 10 `accounts` may use 5 of them, but not 20.
-    """
-    has_errors = any(diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
-    if selection.pattern is None or selection.workload not in selection.pattern.workloads or has_errors:
-        return
-
-    system_options = selection.pattern.options(**tables["system"].options)
-    workload_struct = selection.option_structs["workload"]
-    for name in workload_struct.inherited_from_pattern:
-        available = getattr(system_options, name)
-        requested = tables["workload"].options.get(name)
-        if requested is not None and requested > available:
-            problem = f"must be at most {available}, as system.options.{name} says."
-            diagnostics.add(("workload", "options", name), problem)
-        elif requested is None and not experiment.workload.script:
-            # The workload takes the pattern's value, so that must be valid for the workload too.
-            check_options(workload_struct, {name: available}, ("system", "options"), diagnostics)
-
-
-def _check_min_max_options(experiment: Experiment, selection: Selection, diagnostics: Diagnostics) -> None:
-    """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
-    if selection.pattern is None:
-        return
-    names = duration_options(selection.pattern.options)
-    for max_name in sorted(names):
-        min_name = max_name.removesuffix("_max") + "_min"
-        if not max_name.endswith("_max") or min_name not in names:
-            continue
-        seconds = Timeouts(experiment, selection.pattern).seconds_by_option
-        if seconds[min_name] > seconds[max_name]:
-            name_in_file = max_name if max_name in experiment.system.options else min_name
-            values = f"{duration_text(seconds[min_name])} and {duration_text(seconds[max_name])}"
-            problem = f"{min_name} must not be above {max_name}, but they are {values}."
-            diagnostics.add(("system", "options", name_in_file), problem)

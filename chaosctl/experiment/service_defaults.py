@@ -1,4 +1,4 @@
-"""Fills in the keys that an experiment with the user's own service or node may omit.
+"""Fills in the keys that an experiment with services may omit.
 
 Each default follows from those before it. For a file that has only a service with the operations `read` and `write`:
 
@@ -25,7 +25,6 @@ from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, service_tables
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.type_hints import is_share
-from chaosctl.experiment.validation.scope import find_system
 from chaosctl.experiment.validation.tables import MAX_NODES
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, parse_share
 
@@ -47,38 +46,21 @@ EVENTUAL_SETTLE_TIME = "10s"
 """How long the replicas of an eventually consistent service get to converge before the final reads."""
 
 
-def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Add defaults to `data` in place: the checks of a node, or the workload, checks and faults of a service."""
-    system = data.get("system")
-    if not isinstance(system, dict):
-        return
-    has_services = "services" in system
-    if not (has_services or "command" in system):
-        return  # A built-in pattern declares its own defaults.
-
+def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
+    system = data["system"]
     workload = data.setdefault("workload", {})
-    expect = data.setdefault("expect", {})
-    if not isinstance(workload, dict) or not isinstance(expect, dict):
+    if not isinstance(workload, dict) or not isinstance(data.setdefault("expect", {}), dict):
         return
     if isinstance(workload.get("kind"), list | dict):  # Unhashable, so the look-ups below would raise.
         return
 
-    if has_services:
-        _add_service_defaults(data, catalogue, diagnostics)
-    else:
-        checks = DEFAULT_CHECKS.get(str(workload.get("kind")), ())
-        expect.setdefault("checks", list(checks))
-
-
-def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
-    system = data["system"]
     services = service_tables(system)
     if "nodes" in system and list(services) != [SINGLE_SERVICE_NAME]:
         diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
     tested_class = None
     for name, service in services.items():
-        if server_class := find_system(service.get("kind"), catalogue):
+        if server_class := catalogue.find_system(service.get("kind")):
             _add_server_defaults(service, server_class, is_tested=len(services) == 1)
             tested_class = server_class if len(services) == 1 else None
         if len(services) == 1:
@@ -90,8 +72,7 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     if isinstance(network, dict):
         network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
 
-    is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
-    uses_default_plan = _omits_faults(data) and not is_ambiguous
+    uses_default_plan = "faults" not in data and "script" not in workload  # A script gets no faults by default.
     _add_workload_defaults(data, tested_class, uses_default_plan=uses_default_plan)
 
     if "eventual" in _promises(data):
@@ -198,7 +179,7 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
     try:
         options = msgspec.convert(service.get("options", {}), system_class.Options)
         level = system_class.isolation_level(options)
-    except msgspec.ValidationError:  # service_validation.py reports invalid options.
+    except msgspec.ValidationError:  # Validation reports invalid options.
         return ()
     return (level,) if level else ()
 
@@ -244,11 +225,6 @@ def _add_faults_and_times(data: TomlTable, plan: DefaultPlan, diagnostics: Diagn
 
 
 # Reading keys that may have any type.
-
-
-def _omits_faults(data: TomlTable) -> bool:
-    """Return whether the file leaves the faults to chaosctl. A scripted workload gets none by default."""
-    return "faults" not in data and "script" not in data["workload"]
 
 
 def _has_named_programs(system: TomlTable) -> bool:

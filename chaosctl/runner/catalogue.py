@@ -18,6 +18,7 @@ from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.faults import FAULTS
 from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.runner.subjects import SUBJECTS, load_scope
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
@@ -38,6 +39,8 @@ def catalogue() -> "Catalogue":
     from chaosctl.experiment.catalogue import Catalogue  # noqa: PLC0415 - pydantic is slow to import.
 
     return Catalogue(
+        subjects=SUBJECTS,
+        load_scope=load_scope,
         systems=tuple(SYSTEMS),
         load_system=load_system,
         patterns=tuple(PATTERNS),

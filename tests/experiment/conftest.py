@@ -16,6 +16,7 @@ from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Duration as Seconds
 from chaosctl.node.pattern import Options, Pattern
 from chaosctl.node.role import Role
+from chaosctl.runner.subjects import SUBJECTS, load_scope
 from chaosctl.runner.workloads.workload import Options as WorkloadOptions
 
 MINIMAL_EXPERIMENT = """\
@@ -140,6 +141,8 @@ UNIT_BY_METRIC = {"availability": "share", "longest-unavailability": "s", "elect
 def catalogue() -> Catalogue:
     return Catalogue(
         load_check=lambda _name: object,
+        subjects=SUBJECTS,
+        load_scope=load_scope,
         systems=(),
         load_system={}.__getitem__,
         patterns=tuple(PATTERNS),

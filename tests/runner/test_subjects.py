@@ -1,21 +1,27 @@
 """A kind of subject that chaosctl does not ship, made of this module and one line in the registry."""
 
+import json
 import sys
 
+import pytest
+
+from chaosctl import BadInput
 from chaosctl.experiment.load import load
+from chaosctl.experiment.model import SystemTable
+from chaosctl.experiment.validation.scope import Scope
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runner.subjects import SUBJECTS
+from chaosctl.runner.subjects import SUBJECTS, SubjectClasses
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject
 
 EXPERIMENT = """
 name = "snippet"
 duration = "300ms"
-system = { command = ["replaced-below"], nodes = 1 }
-workload = { kind = "echo", rate = 20, timeout = "20s" }
+system.nodes = 1
+workload = { rate = 20, timeout = "20s" }
 """
 
 ECHO_SOURCE = """
@@ -25,6 +31,22 @@ for line in sys.stdin:
     body = request["body"] | {"type": request["body"]["type"] + "_ok", "in_reply_to": request["body"]["msg_id"]}
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": body}), flush=True)
 """
+
+
+class SnippetTable(SystemTable):
+    snippet: str
+
+
+class SnippetScope(Scope):
+    system_table = SnippetTable
+
+    @classmethod
+    def add_defaults(cls, data, _catalogue, _diagnostics):
+        data["workload"].setdefault("kind", "echo")
+
+    def check_subject(self):
+        if "print" not in self.experiment.system.snippet:
+            self.diagnostics.add(("system", "snippet"), "never answers.")
 
 
 class SnippetDeployment(Deployment):
@@ -44,11 +66,12 @@ class SnippetSubject(Subject):
 
 
 def test_a_new_kind_of_subject_runs_with_its_own_program_defaults_and_preflight(monkeypatch, tmp_path):
-    monkeypatch.setitem(SUBJECTS, "snippet", f"{__name__}:SnippetSubject")
-    experiment = load(EXPERIMENT, catalogue())
-    system = experiment.system.model_copy(update={"command": None, "snippet": ECHO_SOURCE})
+    monkeypatch.setitem(SUBJECTS, "snippet", SubjectClasses(f"{__name__}:SnippetSubject", f"{__name__}:SnippetScope"))
+    with pytest.raises(BadInput, match=r"system\.snippet: never answers"):
+        load(f'{EXPERIMENT}system.snippet = "pass"', catalogue())
+    experiment = load(f"{EXPERIMENT}system.snippet = {json.dumps(ECHO_SOURCE)}", catalogue())
 
-    run = run_on_processes(make_plan(experiment.model_copy(update={"system": system}), seed=1), tmp_path)
+    run = run_on_processes(make_plan(experiment, seed=1), tmp_path)
 
     answers = [row for row in run.recording.operations if row.type == "ok"]
     assert run.recording.complete

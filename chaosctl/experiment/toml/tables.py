@@ -15,7 +15,7 @@ from pydantic import ConfigDict, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import DISTRIBUTIONS, FaultTable, Latency, Table
+from chaosctl.experiment.model import DISTRIBUTIONS, FaultTable, Latency, SystemTable, Table
 from chaosctl.experiment.suggestions import find_misspelling, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -50,10 +50,15 @@ class TableBuilder:
     """Builds the tables of one file."""
 
     def __init__(
-        self, catalogue: Catalogue, diagnostics: Diagnostics, option_names_by_table: Mapping[str, Collection[str]]
+        self,
+        catalogue: Catalogue,
+        diagnostics: Diagnostics,
+        option_names_by_table: Mapping[str, Collection[str]],
+        system_table: type[SystemTable],
     ) -> None:
         self.catalogue = catalogue
         self.diagnostics = diagnostics
+        self.system_table = system_table
         self.reporter = TableErrorReporter(catalogue, diagnostics, option_names_by_table)
 
     def build(self, model: type[T], raw: TomlTable, path: KeyPath = ()) -> T:
@@ -83,13 +88,13 @@ class TableBuilder:
         return cast("T", _with_fallbacks(subclass, values))
 
     def _select_model(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _SelectedModel:
-        """Select the subclass of a tagged model. Other models stay as they are."""
+        """Select the subclass of a tagged model, or of `[system]`. Other models stay as they are."""
         if model is FaultTable:
             tag = _Tag("kind", "fault", FaultTable, self.catalogue.faults, self.catalogue.load_fault)
         elif model is Latency:
             tag = _Tag("distribution", "distribution", Latency, tuple(DISTRIBUTIONS), DISTRIBUTIONS.__getitem__)
         else:
-            return _SelectedModel(model, raw, knows_all_keys=True)
+            return _SelectedModel(self.system_table if model is SystemTable else model, raw, knows_all_keys=True)
         return self._select_by_tag(tag, raw, path)
 
     def _select_by_tag(self, tag: _Tag, raw: TomlTable, path: KeyPath) -> _SelectedModel:

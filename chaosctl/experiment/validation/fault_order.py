@@ -35,7 +35,7 @@ def has_end(scope: Scope, fault: FaultTable) -> bool:
     if fault.total_length() is not None:
         return True
     # A fault that affects only the message that triggers it ends with that message, so it needs no duration.
-    return scope.experiment.is_application and fault.selects_only_its_trigger()
+    return scope.has_labels and fault.selects_only_its_trigger()
 
 
 def start_times(faults: list[FaultTable]) -> list[Range | None]:

@@ -15,8 +15,7 @@ Each kind of fault has keys of its own, and this package cannot import the kinds
 import re
 from collections.abc import Iterator
 
-from chaosctl.experiment.model import POWER_CUT, FaultTable, Match, Table, When, means_clients
-from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.model import FaultTable, Match, Table, When, means_clients
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.fault_order import check_order
 from chaosctl.experiment.validation.scope import LEADER_TARGETS, MAELSTROM_SERVICES, Scope
@@ -41,7 +40,7 @@ def check_faults(scope: Scope) -> None:
     for number, fault in enumerate(scope.experiment.faults):
         path: KeyPath = ("faults", number)
         _check_target(scope, fault, path)
-        _check_supported(scope, fault, path)
+        scope.check_fault(fault, path)
         _check_direction(scope, fault, path)
         for table, key_path in _nested_tables(fault, path):
             if isinstance(table, When):
@@ -67,11 +66,11 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
         for key, word in (("from", when.source), ("to", when.dest)):
             if word is not None:
                 scope.diagnostics.add((*path, key), f"needs `message`, not `{trigger_keys[0]}`.", at_key=True)
-    if when.with_id and not (when.message and scope.experiment.is_application):
+    if when.with_id and not (when.message and scope.has_labels):
         scope.diagnostics.add((*path, "with_id"), "needs `message` and [system.services].", at_key=True)
 
     if when.event is not None:
-        _check_event(scope, when.event, (*path, "event"))
+        scope.check_event(when.event, (*path, "event"))
     _check_message_filter(scope, when, path, may_be_label=True)
     if when.node is not None and when.node not in LEADER_TARGETS:
         scope.check_target(when.node, (*path, "node"))
@@ -80,27 +79,6 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
 
 
 # What a fault affects.
-
-
-def _check_supported(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    """Report a fault that cannot be applied to this kind of system: a pattern, a node program or a service."""
-    system = scope.experiment.system
-    diagnostics = scope.diagnostics
-    if system.is_external and (key := fault.pattern_only_key()):
-        problem = f'"{getattr(fault, key)}" works only with built-in patterns, not with your own nodes.'
-        diagnostics.add((*path, key), problem)
-    if fault.kind == "command" and scope.pattern is not None:
-        diagnostics.add((*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults.")
-    if getattr(fault, "disk", None) == POWER_CUT and system.command:
-        diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
-    if getattr(fault, "signal", None) == "TERM" and not system.has_services:
-        diagnostics.add((*path, "signal"), '"TERM" needs a service.')
-
-    lacks_amount = fault.kind == "delay" and all(getattr(fault, key, None) is None for key in ("amount", "latency"))
-    if lacks_amount and system.has_services and not diagnostics.has_error_at(*path):
-        diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
-    if fault.kind == "reset" and not system.has_services:
-        diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
 
 
 def _check_target(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
@@ -203,14 +181,6 @@ def _check_message_filter(scope: Scope, table: When | Match, path: KeyPath, *, m
         scope.check_message(table.message, (*path, "message"), may_be_label=may_be_label)
 
 
-def _check_event(scope: Scope, event: str, path: KeyPath) -> None:
-    # The user's nodes report no events. But if chaosctl can ask a service for its leader, it sees changes of leader.
-    if scope.experiment.system.is_external and not scope.can_ask_service_for_leader:
-        scope.diagnostics.add(path, "your own nodes report no events. Wait for a message instead.")
-    else:
-        scope.check_event(event, path)
-
-
 def _check_point(scope: Scope, when: When, path: KeyPath) -> None:
     """Check the syntax and names of a point, and that `node` and `nth` do not conflict with it."""
     point_path = (*path, "point")
@@ -222,13 +192,7 @@ def _check_point(scope: Scope, when: When, path: KeyPath) -> None:
         scope.diagnostics.add(point_path, f'"{when.point}" is not a point. {hint}')
         return
 
-    if scope.lacks_roles:
-        scope.diagnostics.add(point_path, "your own nodes have no points. Wait for a message instead.")
-    elif scope.roles and (role := point["role"]):  # The point `*` has no role.
-        if role in scope.roles:
-            scope.check_point(role, point["call"], point_path)
-        else:
-            scope.diagnostics.add(point_path, unknown_name_text("role", role, scope.roles))
+    scope.check_point(point["role"], point["call"], point_path)
 
     if point["node"] is not None:
         scope.check_node(point["node"], point_path)
@@ -261,7 +225,7 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 
 
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    """Check `request`, which only a *trial* has: a fault that hits one request to an application (trial_file.py)."""
+    """Check `request`, which only a trial has (trial_file.py)."""
     if not scope.experiment.has_trials:
         if fault.request is not None:
             scope.diagnostics.add((*path, "request"), 'needs a file with application = "FILE".', at_key=True)

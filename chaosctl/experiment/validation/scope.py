@@ -1,7 +1,7 @@
-"""Resolves the names in an experiment: nodes, clients, roles, servers, messages, events and operations.
+"""What a subject allows in its file: its defaults, its keys, and the names of its nodes, roles, messages and events.
 
-Every semantic check takes a `Scope`: the experiment, the names that it defines, and the place to report errors. For a
-file with `pattern = "paxos"`, one of the protocols that chaosctl runs itself, and `nodes = 3`:
+The loader picks the subclass of `Scope` once, by the key of `[system]`, and gives it to every semantic check. So those
+checks never ask for the kind of subject. For a file with `pattern = "paxos"` and `nodes = 3`:
 
     scope.check_target("acceptor", path)    # Accepted: Paxos declares this role.
     scope.check_target("n7", path)          # Reports an unknown target.
@@ -11,24 +11,29 @@ If the definition of some names is invalid, as in `nodes = "three"`, references 
 follow-up errors.
 """
 
-from collections.abc import Sequence
-from pathlib import Path
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar
 
 import msgspec
 
-from chaosctl.experiment.application import ports_of
-from chaosctl.experiment.catalogue import Catalogue, SystemClass
-from chaosctl.experiment.model import Experiment, SystemTable, is_client, means_clients
-from chaosctl.experiment.placement import find_serving_nodes, place_roles
-from chaosctl.experiment.selection import Selection
-from chaosctl.experiment.suggestions import nearest_name, unknown_name_text
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.model import (
+    POWER_CUT,
+    Experiment,
+    FaultTable,
+    SystemTable,
+    TableWithOptions,
+    is_client,
+    means_clients,
+)
+from chaosctl.experiment.placement import find_serving_nodes
+from chaosctl.experiment.service import DEFAULT_CHECKS
+from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.values import TomlTable
 from chaosctl.node.messages import RUNNER
-from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
-from chaosctl.node.vocabulary import disk_points, event_names, message_types
-from chaosctl.support.user_code import is_user_file
+from chaosctl.node.pattern import MESSAGE_BROKER, Pattern
 
 MAELSTROM_SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
 """The key-value stores and the timestamp oracle that nodes can send messages to, as in Jepsen's Maelstrom."""
@@ -43,71 +48,118 @@ RESERVED_NODE_NAMES = (RUNNER, *MAELSTROM_SERVICES, *GENERIC_TARGETS, *LEADER_TA
 """Names that no node may have."""
 
 
-class Scope(msgspec.Struct, frozen=True):
+SUBJECT_KEYS: dict[tuple[str, ...], str] = {
+    ("system", "broken"): "only patterns have this key. Pass arguments to your own node instead.",
+    ("system", "roles"): "only patterns have this key. Pass arguments to your own node instead.",
+    ("system", "options"): "only patterns have this key. Pass arguments to your own node instead.",
+    ("system", "environment"): "needs a service with `start`.",
+    ("stepwise",): "needs [system.service].",
+    ("expect", "promise"): "needs [system.service].",
+}
+"""The keys that only some subjects have, each with the error for the others."""
+
+
+class Selection(msgspec.Struct, frozen=True):
+    """What the raw TOML selects. The loader needs it before it builds the tables, because it declares their options."""
+
+    workload: str | None
+    option_structs: Mapping[str, type[Any]]
+    """The struct that declares the options, for the tables "system" and "workload"."""
+    pattern: Pattern | None = None
+
+
+class Scope:
     """An experiment under validation, and the names that it may refer to.
 
-    A field is None if its names cannot be determined. The `check_*` methods report an invalid `word` to `diagnostics`
-    at `path`. They do not raise.
+    The base class suits nodes of which chaosctl knows nothing, so a kind of subject overrides only what it knows
+    better. An attribute is None if its names cannot be determined. The `check_*` methods report to `diagnostics`, and
+    do not raise.
     """
 
-    experiment: Experiment
-    catalogue: Catalogue
-    diagnostics: Diagnostics
-    pattern: Pattern | None
-    nodes: tuple[str, ...] | None
-    roles: tuple[str, ...] | None
-    """The roles of a pattern, or the services of an application. Empty for the user's other systems."""
-    messages: tuple[str, ...] | None
-    """The types of messages that the file may name. None for the user's own nodes, which may send any type."""
-    workload: str | None
-    operations: tuple[str, ...] | None
-    can_ask_service_for_leader: bool
+    system_table: ClassVar[type[SystemTable]] = SystemTable
+    """The model of `[system]`. A subject with keys of its own can name a subclass."""
+    own_keys: ClassVar[tuple[tuple[str, ...], ...]] = ()
+    """Those of SUBJECT_KEYS that this subject has."""
+    target_keywords: ClassVar[tuple[str, ...]] = GENERIC_TARGETS
+    """What an error about an unknown target offers, beside nodes and roles."""
+
+    roles: tuple[str, ...] | None = ()
+    messages: tuple[str, ...] = ()
+    """The types of messages that the file may name. Empty if nodes may send any type."""
+    has_labels = False
+    """Whether any text may describe a message, such as "INSERT payments"."""
+    can_ask_service_for_leader = False
+    _owner_of_names = "this system"
+    """How an error about an undeclared message or event begins."""
+    _leader_advice = ""
+    """How the user could tell chaosctl which node leads, as a sentence after a space."""
+
+    def __init__(
+        self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
+    ) -> None:
+        self.experiment = experiment
+        self.catalogue = catalogue
+        self.diagnostics = diagnostics
+        self.selection = selection
+        self.pattern = selection.pattern
+        self.workload = selection.workload
+        self.operations = catalogue.workload_operations(self.workload) if self.workload else None
+        has_invalid_nodes = any(diagnostics.has_error_at("system", key) for key in ("nodes", "services"))
+        self.nodes = None if has_invalid_nodes else tuple(dict.fromkeys(filter(None, experiment.system.node_names())))
+
+    # The steps of loading, in their order. The first three see the raw TOML, whose values may have any type.
 
     @classmethod
-    def of(
-        cls, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
-    ) -> "Scope":
-        system = experiment.system
-        pattern = selection.pattern
-        system_class = find_system(system.tested_server and system.tested_server.kind, catalogue)
-        return cls(
-            experiment=experiment,
-            catalogue=catalogue,
-            diagnostics=diagnostics,
-            pattern=pattern,
-            nodes=_node_names(system, diagnostics),
-            roles=_role_names(pattern, experiment),
-            messages=_message_types(pattern, system),
-            workload=selection.workload,
-            operations=_operation_names(system, selection.workload, catalogue),
-            can_ask_service_for_leader=system_class.has_leader() if system_class else system.has_leader_request,
-        )
+    def is_named(cls, key: str, data: TomlTable, catalogue: Catalogue) -> bool:
+        """Return whether the file tests this subject, whose key in `[system]` is `key`."""
+        system = data.get("system")
+        return isinstance(system, dict) and system.get(key, {}) != {}
 
-    @property
-    def lacks_roles(self) -> bool:
-        """Whether the system is known to have no roles, like the user's own nodes."""
-        return self.roles == ()
+    @classmethod
+    def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+        """Add the keys that the file may omit, in place."""
+
+    @classmethod
+    def select(cls, data: TomlTable, catalogue: Catalogue) -> Selection:
+        workload = selected_name(data, "workload", "kind", catalogue.workloads)
+        return Selection(workload, {"workload": catalogue.workload_options(workload)} if workload else {})
+
+    def check_options(self, tables: Mapping[str, TableWithOptions]) -> None:
+        """Check the options of "system" and "workload" against each other. `tables` have only the valid ones."""
+
+    def check_subject(self) -> None:
+        """Check what only this kind of subject demands of the file."""
+
+    def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
+        """Report a fault that cannot be applied to this kind of subject."""
+        self._reject_pattern_values(fault, path)
+        self._reject_service_faults(fault, path)
+        if getattr(fault, "disk", None) == POWER_CUT:
+            self.diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
+
+    def check_finished(self, experiment: Experiment) -> None:
+        """Check what needs an otherwise valid experiment, with its options in seconds."""
+
+    def _reject_pattern_values(self, fault: FaultTable, path: KeyPath) -> None:
+        if key := fault.pattern_only_key():
+            problem = f'"{getattr(fault, key)}" works only with built-in patterns, not with your own nodes.'
+            self.diagnostics.add((*path, key), problem)
+
+    def _reject_service_faults(self, fault: FaultTable, path: KeyPath) -> None:
+        if getattr(fault, "signal", None) == "TERM":
+            self.diagnostics.add((*path, "signal"), '"TERM" needs a service.')
+        if fault.kind == "reset":
+            self.diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
+
+    # Names. Each `check_*` method reports an invalid `word` at `path`.
+
+    def servers(self) -> tuple[str, ...]:
+        """Return the names of the database servers and the message broker that run beside the nodes."""
+        return ()
 
     def service_placeholders(self) -> tuple[str, ...]:
         """Return the placeholders for the addresses of named services, such as "db:5432"."""
-        system = self.experiment.system
-        addresses = []
-        for name in system.replicas() if system.has_named_services else ():
-            service = system.services[name]
-            if not service.kind or find_system(service.kind, self.catalogue):
-                addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
-        return tuple(addresses)
-
-    def servers(self) -> tuple[str, ...]:
-        """Return the names of the pattern's external database servers and message broker."""
-        system = self.experiment.system
-        if self.diagnostics.has_error_at("system", "options"):  # The backend is unknown, so accept any server.
-            return (*(server_of(node) for node in self.nodes or ()), MESSAGE_BROKER)
-        if self.pattern is None or self.nodes is None or self.diagnostics.has_error_at("system"):
-            return ()
-        placement = self.pattern.place(list(self.nodes), system.roles)
-        databases = tuple(server_of(node) for node in self.pattern.servers(system.options, placement))
-        return (*databases, MESSAGE_BROKER) if self.pattern.broker(system.options) else databases
+        return ()
 
     def check_target(
         self,
@@ -138,8 +190,7 @@ class Scope(msgspec.Struct, frozen=True):
         elif means_clients(word):
             self.diagnostics.add(path, f'"{word}" is a client. Name the node that it is connected to.')
         else:
-            keywords = (*GENERIC_TARGETS, *LEADER_TARGETS) if self.pattern else GENERIC_TARGETS
-            self._check_node_or_role(word, path, "target", keywords)
+            self._check_node_or_role(word, path, "target", self.target_keywords)
 
     def check_database(self, word: str, path: KeyPath) -> None:
         """Accept the database server of a node."""
@@ -169,39 +220,22 @@ class Scope(msgspec.Struct, frozen=True):
             self.diagnostics.add(path, unknown_name_text("node", word, self.nodes))
 
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
-        """Accept a declared message type. The user's own nodes may send any type.
-
-        In an application, `may_be_label` allows any text. It then describes a message, such as "INSERT payments".
-        """
-        if may_be_label and self.experiment.is_application:
-            return
-        self._check_declared(word, path, "message", self.messages or ())
+        """Accept one of `messages`. With `may_be_label`, accept any text if messages have labels."""
+        if not (may_be_label and self.has_labels):
+            self._check_declared(word, path, "message", self.messages)
 
     def check_event(self, word: str, path: KeyPath) -> None:
-        """Accept an event that a role of the pattern emits."""
-        if self.pattern is not None:
-            self._check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
+        """Accept an event that nodes report. If chaosctl can ask a service for its leader, it sees the changes."""
+        if not self.can_ask_service_for_leader:
+            self.diagnostics.add(path, "your own nodes report no events. Wait for a message instead.")
 
-    def check_point(self, role: str, call: str, path: KeyPath) -> None:
+    def check_point(self, role: str | None, call: str, path: KeyPath) -> None:
         """Accept a point, which is a place in a role's code at which a fault can start.
 
         In the point `acceptor.accept:pre`, the role is "acceptor" and the call is "accept". A call is either one of the
-        role's disk writes, or the sending of a message, such as "send.prepare".
+        role's disk writes, or the sending of a message, such as "send.prepare". The point `*` has no role.
         """
-        if self.pattern is None:
-            return
-        role_class = self.pattern.roles[role]
-        variants = [variant for variant in self.pattern.all_role_classes() if issubclass(variant, role_class)]
-        valid_calls = list(disk_points(*variants))  # A broken variant of the role may have writes of its own.
-        if self.pattern.broker_role:  # The acknowledgement of a message in the broker is a point too.
-            valid_calls.append("acknowledge")
-
-        method, _, message = call.partition(".")
-        if method in {"send", "reply", "rpc"} and message:
-            self.check_message(message, path)
-        elif valid_calls and call not in valid_calls:
-            points = [f"{role}.{name}" for name in valid_calls]
-            self.diagnostics.add(path, unknown_name_text("point", f"{role}.{call}", points))
+        self.diagnostics.add(path, "your own nodes have no points. Wait for a message instead.")
 
     def check_operation(self, word: str, path: KeyPath) -> None:
         """Accept an operation of the workload."""
@@ -218,25 +252,13 @@ class Scope(msgspec.Struct, frozen=True):
             return
         closest = nearest_name(word, names)
         hint = f'Did you mean "{closest}"?' if closest else f"Valid: {', '.join(names)}."
-        if self.pattern:
-            problem = f'{self.pattern.name} has no {noun} "{word}".'
-        else:
-            problem = f'chaosctl sees only the requests of clients to a service. It has no {noun} "{word}".'
-        self.diagnostics.add(path, f"{problem} {hint}")
+        self.diagnostics.add(path, f'{self._owner_of_names} has no {noun} "{word}". {hint}')
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
         """Report a reference to the leader if chaosctl cannot tell which node leads."""
-        if self.can_ask_service_for_leader:
-            return
-        is_users_system = self.pattern is None and self.roles is not None  # And not merely an unknown pattern.
-        if is_users_system:
-            system = self.experiment.system
-            advice = 'Name a node, or "random".'
-            if system.services:
-                advice += " Or add `term_led`." if system.tested_server else " Or add a `leader` request."
-            self.diagnostics.add(path, f'chaosctl does not know the "{word}" of your own nodes. {advice}')
-        elif self.pattern is not None and self.pattern.leader_event is None:
-            self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
+        if not self.can_ask_service_for_leader:
+            problem = f'chaosctl does not know the "{word}" of your own nodes. Name a node, or "random".'
+            self.diagnostics.add(path, problem + self._leader_advice)
 
     def _check_client(self, word: str, path: KeyPath) -> None:
         if self.nodes is None or self.diagnostics.has_error_at("system"):
@@ -259,38 +281,72 @@ class Scope(msgspec.Struct, frozen=True):
             self.diagnostics.add(path, unknown_name_text(noun, word, candidates))
 
 
-def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
-    """Return the `System` subclass for a service's `kind`, or None if there is none."""
-    exists = Path(kind).is_file() if is_user_file(kind) else kind in catalogue.systems
-    return catalogue.load_system(kind) if exists else None
+class ProgramScope(Scope):
+    """`system.command`: a Maelstrom program."""
+
+    @classmethod
+    def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+        workload = data.setdefault("workload", {})
+        expect = data.setdefault("expect", {})
+        if isinstance(workload, dict) and isinstance(expect, dict):
+            expect.setdefault("checks", list(DEFAULT_CHECKS.get(str(workload.get("kind")), ())))
+
+    def check_subject(self) -> None:
+        command = self.experiment.system.command
+        if command is not None and not any(command):
+            self.diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
+        if self.experiment.workload.kind is None and not self.diagnostics.has_error_at("workload", "kind"):
+            problem = f"is missing. Choose what clients do: {join_names(self.catalogue.workloads)}."
+            self.diagnostics.add(("workload", "kind"), problem, at_key=True)
 
 
-def _node_names(system: SystemTable, diagnostics: Diagnostics) -> tuple[str, ...] | None:
-    """Return the distinct names of the nodes, or None if their definition has an error."""
-    if diagnostics.has_error_at("system", "nodes") or diagnostics.has_error_at("system", "services"):
+class UnknownScope(Scope):
+    """A file that names no valid subject. That is its error, so whatever some subject would allow is accepted."""
+
+    own_keys = tuple(SUBJECT_KEYS)
+    roles = None
+
+    def check_subject(self) -> None:
+        name = self.experiment.system.pattern
+        if name is not None:
+            self.diagnostics.add(("system", "pattern"), unknown_name_text("pattern", name, self.catalogue.patterns))
+        elif not self.diagnostics.has_error_at("system"):
+            problem = f"needs a pattern ({join_names(self.catalogue.patterns)}), a command or a service."
+            self.diagnostics.add(("system",), problem, at_key=True)
+
+    def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
+        pass
+
+    def check_event(self, word: str, path: KeyPath) -> None:
+        pass
+
+    def check_point(self, role: str | None, call: str, path: KeyPath) -> None:
+        pass
+
+    def _check_leader(self, word: str, path: KeyPath) -> None:
+        pass
+
+
+def select_scope(data: TomlTable, catalogue: Catalogue) -> type[Scope]:
+    """Return the class for the subject that the raw TOML names. Of several, the first in the catalogue counts."""
+    for key in catalogue.subjects:
+        scope_class: type[Scope] = catalogue.load_scope(key)
+        if scope_class.is_named(key, data, catalogue):
+            return scope_class
+    return UnknownScope
+
+
+def selected_name(data: TomlTable, table: str, key: str, names: Sequence[str]) -> str | None:
+    """Return the one of `names` at `table.key` of the raw TOML. What is misspelt counts as the closest name.
+
+    So with `patern = "rafft"`, the options are checked against those of Raft. The misspellings are reported later.
+    """
+    content = data.get(find_misspelling(table, data) or table)
+    if isinstance(content, list) and content:  # [[system]] instead of [system], which tables.py reports.
+        content = content[0]
+    if not isinstance(content, dict):
         return None
-    return tuple(dict.fromkeys(name for name in system.node_names() if name))
-
-
-def _operation_names(system: SystemTable, workload: str | None, catalogue: Catalogue) -> tuple[str, ...] | None:
-    """Return the operations that the services define, or else those of the workload, if it is known."""
-    if operations := system.operations():
-        return tuple(operations)
-    return catalogue.workload_operations(workload) if workload else None
-
-
-def _role_names(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] | None:
-    """Return the roles of a pattern or the services of an application, if any. None if the system is invalid."""
-    if pattern is not None:
-        return tuple(pattern.roles)
-    return tuple(place_roles(experiment, None)) if experiment.system.is_external else None
-
-
-def _message_types(pattern: Pattern | None, system: SystemTable) -> tuple[str, ...] | None:
-    """Return the message types that a trigger can wait for, or None if they are unknown."""
-    if pattern is not None:
-        return message_types(tuple(pattern.roles.values()))
-    operations = system.operations()  # Of a service, chaosctl sees only these requests and their answers.
-    if not operations:
+    word = content.get(find_misspelling(key, content) or key)
+    if not isinstance(word, str):
         return None
-    return (*operations, *(f"{name}_ok" for name in operations), "error")
+    return word if word in names else nearest_name(word, names)

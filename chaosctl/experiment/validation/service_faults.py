@@ -15,24 +15,19 @@ _NO_DUPLICATES = "cannot affect the requests of clients: the service would have 
 _NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
 
 
-def check_service_faults(scope: Scope) -> None:
-    """Check `[network]` and `[[faults]]` of a file that has a service."""
+def check_service_network(scope: Scope) -> None:
+    """Check what `[network]` and `[[faults]]` demand of the network between services."""
     _check_packet_settings(scope)
     _check_labels(scope)
     _check_client_links(scope)
-    for number, fault in enumerate(scope.experiment.faults):
-        _check_fault(scope, fault, ("faults", number))
 
 
 def check_stepwise(scope: Scope) -> None:
     """Check that `stepwise` faults can run one at a time: each must start by itself, happen once, and end.
 
-    Trials (one request with one fault) are stepwise too, but have rules of their own in fault_validation.py.
+    Trials are stepwise too, but have rules of their own in faults.py.
     """
     if not scope.experiment.stepwise or scope.experiment.has_trials:
-        return
-    if not scope.experiment.system.has_services:
-        scope.diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
         return
     for number, fault in enumerate(scope.experiment.faults):
         repeats = fault.every or fault.count
@@ -47,7 +42,7 @@ def _check_packet_settings(scope: Scope) -> None:
     experiment = scope.experiment
     for path in packet_settings(experiment):
         if _has_endpoints(scope):
-            if path[0] != "faults":  # `_check_fault` has better advice for faults.
+            if path[0] != "faults":  # `check_service_fault` has better advice for faults.
                 scope.diagnostics.add(path, _NEEDS_START, at_key=True)
         elif transport_of(experiment) == "streams":
             problem = 'needs network = "packets" in a service. Use a reset with `probability` for TCP streams.'
@@ -71,7 +66,7 @@ def _check_labels(scope: Scope) -> None:
         return
     for number, fault in enumerate(experiment.faults):
         for selector in (fault, fault.when, getattr(fault, "match", None)):
-            if getattr(selector, "message", None) not in (None, *(scope.messages or ())):
+            if getattr(selector, "message", None) not in (None, *scope.messages):
                 scope.diagnostics.add(("faults", number), problem, at_key=True)
 
 
@@ -82,7 +77,7 @@ def _check_client_links(scope: Scope) -> None:
             scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
 
 
-def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+def check_service_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Report a fault that cannot affect a service.
 
     Between the nodes of a single service, chaosctl sees only streams or packets. So a fault that names a message type
@@ -92,16 +87,20 @@ def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
 
+    lacks_amount = fault.kind == "delay" and all(getattr(fault, key, None) is None for key in ("amount", "latency"))
+    if lacks_amount and not scope.diagnostics.has_error_at(*path):
+        scope.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
+
     match = getattr(fault, "match", None)
     selects_messages = bool(match or getattr(fault, "message", None))
-    hits_single_messages = scope.experiment.is_application and selects_messages
+    hits_single_messages = scope.has_labels and selects_messages
     if fault.kind == "reset" and affects_clients(fault) and not hits_single_messages:
         scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
         scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
 
     if isinstance(match, Match) and match.message is None:
-        if scope.experiment.is_application:
+        if scope.has_labels:
             meaning = 'a label such as "INSERT payments"'
         else:
             meaning = "a client's operation: chaosctl sees no single messages between the nodes of a service"

@@ -1,4 +1,4 @@
-"""Semantic checks of the tables in `[system.services]`.
+"""The scope of services, with the semantic checks of the tables in `[system.services]`.
 
 One of three keys defines a service, and decides which other keys it may have:
 
@@ -13,18 +13,22 @@ Clients send a program's `operations`. Either their names fit a standard workloa
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD
-from chaosctl.experiment.catalogue import SystemClass
-from chaosctl.experiment.model import ServiceTable, is_client
+from chaosctl.experiment.application import APPLICATION_WORKLOAD, ports_of
+from chaosctl.experiment.catalogue import Catalogue, SystemClass
+from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, is_client
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
+from chaosctl.experiment.placement import place_roles
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.service import INTERFACES, transport_of
+from chaosctl.experiment.service_defaults import add_service_defaults
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import check_options
 from chaosctl.experiment.validation.requests import check_placeholders, check_ready, check_request
-from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope, find_system
-from chaosctl.experiment.validation.service_faults import check_service_faults, check_stepwise
+from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, SUBJECT_KEYS, Scope, Selection
+from chaosctl.experiment.validation.service_faults import check_service_fault, check_service_network, check_stepwise
+from chaosctl.experiment.values import TomlTable
 from chaosctl.support.masking import expand, references
 
 START_KEYS = ("start", "folder", "ready", "environment")
@@ -37,39 +41,69 @@ HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
 
 
-def check_service(scope: Scope) -> None:
-    """Report all errors that concern the service, including keys that need a service if there is none."""
-    _check_promises(scope)
-    check_stepwise(scope)
-    system = scope.experiment.system
-    if system.environment and not any(service.start for service in system.services.values()):
-        scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
-    if not system.has_services:
-        return
-    if len(system.services) > 1 and scope.diagnostics.has_error_at("system", "services"):
-        return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
+class ServicesScope(Scope):
+    """`[system.services]`. Each named service is a role."""
 
-    check_placeholders(scope, system.environment, scope.service_placeholders(), ("system", "environment"))
-    for name, service in system.services.items():
-        path = ("system", "services", name)
-        _check_name(scope, name, path)
-        _check_fits_other_services(scope, service, path)
-        if service.kind is None:
-            _check_program(scope, service, path)
-        else:
-            _check_server(scope, name, service.kind)
-    _check_client_facing_services(scope)
-    check_service_faults(scope)
+    own_keys = (("system", "environment"), ("stepwise",), ("expect", "promise"))
+    _owner_of_names = "chaosctl sees only the requests of clients to a service. It"
+
+    def __init__(
+        self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
+    ) -> None:
+        super().__init__(experiment, catalogue, diagnostics, selection)
+        system = experiment.system
+        self.roles = tuple(place_roles(experiment, None))
+        self.has_labels = experiment.is_application
+        if operations := system.operations():  # Without labels, chaosctl sees only these requests and their answers.
+            self.operations = tuple(operations)
+            self.messages = (*operations, *(f"{name}_ok" for name in operations), "error")
+        tested_class = catalogue.find_system(system.tested_server and system.tested_server.kind)
+        self.can_ask_service_for_leader = tested_class.has_leader() if tested_class else system.has_leader_request
+        self._leader_advice = " Or add `term_led`." if tested_class else " Or add a `leader` request to the service."
+
+    @classmethod
+    def add_defaults(cls, data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+        add_service_defaults(data, catalogue, diagnostics)
+
+    def check_subject(self) -> None:
+        _check_promises(self)
+        check_stepwise(self)
+        system = self.experiment.system
+        if system.environment and not any(service.start for service in system.services.values()):
+            self.diagnostics.add(("system", "environment"), SUBJECT_KEYS["system", "environment"], at_key=True)
+        if len(system.services) != 1 and self.diagnostics.has_error_at("system", "services"):
+            return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
+
+        check_placeholders(self, system.environment, self.service_placeholders(), ("system", "environment"))
+        for name, service in system.services.items():
+            path = ("system", "services", name)
+            _check_name(self, name, path)
+            _check_fits_other_services(self, service, path)
+            if service.kind is None:
+                _check_program(self, service, path)
+            else:
+                _check_server(self, name, service.kind)
+        _check_client_facing_services(self)
+        check_service_network(self)
+
+    def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
+        self._reject_pattern_values(fault, path)
+        check_service_fault(self, fault, path)
+
+    def service_placeholders(self) -> tuple[str, ...]:
+        system = self.experiment.system
+        addresses = []
+        for name in system.replicas() if system.has_named_services else ():
+            service = system.services[name]
+            if not service.kind or self.catalogue.find_system(service.kind):
+                addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
+        return tuple(addresses)
 
 
 def _check_promises(scope: Scope) -> None:
-    """Check that only a service declares weaker guarantees in `expect.promise`, and that they fit its workload."""
+    """Check that the weaker guarantees in `expect.promise` fit the workload."""
     experiment = scope.experiment
     path = ("expect", "promise")
-    if not experiment.system.has_services:
-        if experiment.expect.promise:
-            scope.diagnostics.add(path, "needs [system.service].", at_key=True)
-        return
     valid_names = promises_for(experiment.workload.kind or "")
     for name in experiment.expect.promises:
         if name not in PROMISES:
@@ -124,9 +158,11 @@ def _check_client_facing_services(scope: Scope) -> None:
     for name in system.client_facing_services():
         service = system.services[name]
         path = ("system", "services", name)
-        if server_class := find_system(service.kind, scope.catalogue):
-            _check_supported_workloads(scope, server_class, (*path, "kind"))
-        elif not any(scope.diagnostics.has_error_at(*path, key) for key in ("kind", "operations")):
+        if any(scope.diagnostics.has_error_at(*path, key) for key in ("kind", "operations")):
+            continue
+        if service.kind:
+            _check_supported_workloads(scope, scope.catalogue.load_system(service.kind), (*path, "kind"))
+        else:
             _check_workload(scope, service, (*path, "operations"))
 
 
@@ -150,7 +186,7 @@ def _check_server(scope: Scope, name: str, kind: str) -> None:
     system = scope.experiment.system
     service = system.services[name]
     path = ("system", "services", name)
-    server_class = find_system(kind, scope.catalogue)
+    server_class = scope.catalogue.find_system(kind)
     if server_class is None:
         diagnostics.add((*path, "kind"), unknown_name_text("system", kind, scope.catalogue.systems))
         return
@@ -172,8 +208,6 @@ def _check_supported_workloads(scope: Scope, server_class: SystemClass, path: Ke
     """Check that the workloads of a server's class exist, and include that of the experiment."""
     workload = scope.experiment.workload.kind
     supported = server_class.workloads
-    if len(scope.experiment.system.services) > 1:
-        return  # It faces clients only through its `operations`, which are already an error.
     if not supported:
         scope.diagnostics.add(path, f"{server_class.__name__} has no `workloads`, so it can only serve your programs.")
     elif invalid := [name for name in supported if name not in INTERFACES]:
@@ -242,11 +276,8 @@ def _check_member_template(scope: Scope, template: str, path: KeyPath) -> None:
 def _require_start(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Require the keys with which chaosctl starts a program and finds out that it is ready."""
     if service.start is None:
-        if len(scope.experiment.system.services) == 1:
-            alternative = "`endpoints` of a running service"
-        else:
-            alternative = '`kind` of a server, such as "postgresql"'
-        scope.diagnostics.add((*path, "start"), f"is missing. Or name the {alternative}.", at_key=True)
+        problem = 'is missing. Or name the `kind` of a server, such as "postgresql", or `endpoints` that already run.'
+        scope.diagnostics.add((*path, "start"), problem, at_key=True)
     if service.ready is None and (service.operations or service.setup or service.leader):
         problem = 'is missing. A service with requests needs `ready`, such as "http://{listen:8080}/health".'
         scope.diagnostics.add((*path, "ready"), problem, at_key=True)
@@ -282,7 +313,7 @@ def _check_workload(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
             if workload == APPLICATION_WORKLOAD or name in INTERFACES[workload].operations:
                 extra_names = (*_argument_placeholders(scope, name), *_shared_placeholders(scope, service))
                 check_request(scope, request, extra_names, (*path, name))
-    elif workload in scope.catalogue.workloads:  # validation.py reports an unknown one.
+    elif workload in scope.catalogue.workloads:  # tables.py reports an unknown one.
         problem = f'a service cannot have the workload "{workload}". Valid: {join_names(tuple(INTERFACES))}.'
         scope.diagnostics.add(("workload", "kind"), problem)
 

@@ -1,20 +1,20 @@
 """Semantic checks of an experiment's top-level keys, `[system]`, `[network]`, `[workload]` and `[expect]`.
 
 They find errors in files whose types are correct, such as a role on a node that does not exist. Each check reports to
-`scope.diagnostics`. Required fields may be None here, if tables.py has already rejected their values. Many checks first
+`scope.diagnostics`. Required fields may be None here, if toml/tables.py has rejected their values. Many checks first
 ask `has_error_at`, so that one mistake gives only one message.
 """
 
 import re
+from functools import reduce
 
 from chaosctl.experiment.model import is_client
-from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import reject_dates
-from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, Scope
+from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, SUBJECT_KEYS, Scope
 from chaosctl.experiment.validation.thresholds import check_threshold
 from chaosctl.experiment.values import duration_text
-from chaosctl.support.user_code import is_user_file
 
 MAX_NODES = 100
 """With more nodes, a run would measure the machine and not the system."""
@@ -45,20 +45,18 @@ def check_top_level(scope: Scope) -> None:
 
 
 def check_system(scope: Scope) -> None:
-    """Check what is tested: a pattern (a built-in protocol such as Paxos), a command or a service, and its nodes."""
+    """Check that the file names one subject, has only the keys of that subject, and has valid nodes."""
     system = scope.experiment.system
-    diagnostics = scope.diagnostics
-    pattern = scope.pattern
-    _check_system_choice(scope)
+    keys = [key for key in type(system).model_fields if key in scope.catalogue.subjects]
+    given_keys = [key for key in keys if getattr(system, key) not in (None, {})]
+    if len(given_keys) > 1:
+        problem = "a system has a pattern, a command or a service, and only one of them."
+        scope.diagnostics.add(("system", given_keys[1]), problem, at_key=True)
+    else:
+        for path, problem in SUBJECT_KEYS.items():
+            if path not in scope.own_keys and reduce(getattr, path, scope.experiment):
+                scope.diagnostics.add(path, problem, at_key=True)
     _check_nodes(scope)
-    _check_roles(scope)
-    _check_placement(scope)
-    _check_quorums(scope)
-    _check_replication(scope)
-    if system.broken and pattern is not None and system.broken not in pattern.broken:
-        diagnostics.add(("system", "broken"), unknown_name_text("broken variant", system.broken, tuple(pattern.broken)))
-    if system.pattern is None and system.is_external:
-        _reject_pattern_keys(scope)
 
 
 def check_network(scope: Scope) -> None:
@@ -76,20 +74,10 @@ def check_network(scope: Scope) -> None:
 
 
 def check_workload(scope: Scope) -> None:
-    """Check that the system supports the workload, and that each scripted step can run."""
-    workload = scope.experiment.workload
-    diagnostics = scope.diagnostics
-    pattern = scope.pattern
-    known_workloads = scope.catalogue.workloads
-    if workload.kind is None:
-        if scope.experiment.system.command is not None and not diagnostics.has_error_at("workload", "kind"):
-            problem = f"is missing. Choose what clients do: {join_names(known_workloads)}."
-            diagnostics.add(("workload", "kind"), problem, at_key=True)
-    elif workload.kind not in known_workloads:
-        diagnostics.add(("workload", "kind"), unknown_name_text("workload", workload.kind, known_workloads))
-    elif pattern is not None and workload.kind not in pattern.workloads and not is_user_file(workload.kind):
-        supported = join_names(pattern.workloads)
-        diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {supported}.')
+    """Check that the workload exists, and that each scripted step can run."""
+    kind = scope.experiment.workload.kind
+    if kind is not None and kind not in scope.catalogue.workloads:
+        scope.diagnostics.add(("workload", "kind"), unknown_name_text("workload", kind, scope.catalogue.workloads))
     _check_script(scope)
 
 
@@ -118,34 +106,6 @@ def check_expect(scope: Scope) -> None:
 # The parts of `[system]`.
 
 
-def _check_system_choice(scope: Scope) -> None:
-    """Require exactly one of `pattern`, `command` and `services`."""
-    system = scope.experiment.system
-    diagnostics = scope.diagnostics
-    patterns = scope.catalogue.patterns
-    given_keys = [key for key in ("pattern", "command") if getattr(system, key) is not None]
-    if system.services:
-        given_keys.append("services")
-
-    if len(given_keys) > 1:
-        problem = "a system has a pattern, a command or a service, and only one of them."
-        diagnostics.add(("system", given_keys[1]), problem, at_key=True)
-    elif not given_keys and not diagnostics.has_error_at("system"):
-        diagnostics.add(("system",), f"needs a pattern ({join_names(patterns)}), a command or a service.", at_key=True)
-    if system.pattern is not None and system.pattern not in patterns:
-        diagnostics.add(("system", "pattern"), unknown_name_text("pattern", system.pattern, patterns))
-    if system.command is not None and not any(system.command):
-        diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
-
-
-def _reject_pattern_keys(scope: Scope) -> None:
-    """Report the keys of `[system]` that mean nothing for the user's own nodes or services."""
-    for key in ("broken", "roles", "options"):
-        if getattr(scope.experiment.system, key):
-            problem = "only patterns have this key. Pass arguments to your own node instead."
-            scope.diagnostics.add(("system", key), problem, at_key=True)
-
-
 def _check_nodes(scope: Scope) -> None:
     """Check the number of nodes, and their names if the file lists them."""
     diagnostics = scope.diagnostics
@@ -172,88 +132,6 @@ def _node_name_error(scope: Scope, name: str, example: str) -> str | None:
     if not NAME_SYNTAX.fullmatch(name):
         return f'"{name}" is not a valid name. Use letters, digits and hyphens, such as "n1".'
     return None
-
-
-def _check_quorums(scope: Scope) -> None:
-    """Check that the quorums of both phases are possible and intersect (Howard et al., "Flexible Paxos", 2016).
-
-    A quorum of phase 1 elects a leader, and one of phase 2 decides a value. They must share a node, or a new leader may
-    miss a decision. Of five voters, quorums of 4 and 2 always share one, but quorums of 3 and 2 need not.
-    """
-    system = scope.experiment.system
-    pattern = scope.pattern
-    nodes = scope.nodes
-    if pattern is None or pattern.quorum is None or nodes is None or scope.diagnostics.has_error_at("system"):
-        return
-    nodes_by_role = pattern.place(list(nodes), system.roles)
-    voter_count = len(nodes_by_role[pattern.quorum_role] if pattern.quorum_role else nodes)
-    phase_1, phase_2 = pattern.options(**system.options).quorums(pattern.quorum(voter_count))
-
-    path: KeyPath = ("system", "options")
-    for size in (phase_1, phase_2):
-        if not 1 <= size <= voter_count:
-            scope.diagnostics.add(path, f"a quorum must have 1 to {voter_count} nodes, not {size}.", at_key=True)
-            return
-    if phase_1 + phase_2 <= voter_count:
-        scope.diagnostics.add(
-            path,
-            f"quorums of {phase_1} (phase 1) and {phase_2} (phase 2) nodes may not overlap. "
-            f"Their sum must be more than {voter_count}.",
-            at_key=True,
-        )
-
-
-def _check_replication(scope: Scope) -> None:
-    """Check the options of Dynamo-style replication, if the pattern has them.
-
-    Each key is stored on `n` replicas, by default on all. A read waits for `r` of these, and a write for `w`.
-    """
-    system = scope.experiment.system
-    pattern = scope.pattern
-    nodes = scope.nodes
-    if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
-        return
-    if "n" not in pattern.options.__struct_fields__ or "replica" not in pattern.roles:
-        return
-
-    replica_count = len(pattern.place(list(nodes), system.roles)["replica"])
-    replication_factor = system.options.get("n") or replica_count
-    maximums = {"n": replica_count, "r": replication_factor, "w": replication_factor}
-    for name, maximum in maximums.items():
-        if system.options.get(name, 0) > maximum:
-            problem = f"must be at most {maximum}: there are no more replicas."
-            scope.diagnostics.add(("system", "options", name), problem)
-
-
-def _check_roles(scope: Scope) -> None:
-    """Check that `[system.roles]` gives roles of the pattern to existing nodes."""
-    if scope.pattern is None:
-        return
-    for role, nodes in scope.experiment.system.roles.items():
-        path: KeyPath = ("system", "roles", role)
-        if role not in scope.pattern.roles:
-            scope.diagnostics.add(path, unknown_name_text("role", role, tuple(scope.pattern.roles)), at_key=True)
-        if not nodes and not scope.diagnostics.has_error_at(*path):
-            scope.diagnostics.add(path, "must have at least 1 node. Remove the role to use the default.")
-        for number, node in enumerate(nodes):
-            scope.check_node(node, (*path, number))
-            if node in nodes[:number]:
-                scope.diagnostics.add((*path, number), f'"{node}" appears twice.')
-
-
-def _check_placement(scope: Scope) -> None:
-    """Report an assignment of roles to nodes with which the pattern cannot work."""
-    system = scope.experiment.system
-    pattern = scope.pattern
-    nodes = scope.nodes
-    if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
-        return
-    nodes_by_role = pattern.place(list(nodes), system.roles)
-    for role, reason in pattern.placement_errors(list(nodes), nodes_by_role):
-        if role in system.roles:
-            scope.diagnostics.add(("system", "roles", role), reason)
-        else:  # The default placement follows from the nodes.
-            scope.diagnostics.add(("system", "nodes"), reason, at_key=True)
 
 
 # The parts of `[workload]` and `[expect]`.

@@ -1,30 +1,48 @@
 """What an experiment can test. Start reading at `subject.py`.
 
-A new kind of subject is a module here and a line in `SUBJECTS`. No other part of the runner asks for the kind.
+A new kind of subject is a module here and a line in `SUBJECTS`. No other part of the runner or the loader
+asks for the kind.
 """
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from chaosctl.support.registry import load
 
 if TYPE_CHECKING:
     from chaosctl.experiment.model import Experiment
+    from chaosctl.experiment.validation.scope import Scope
     from chaosctl.runner.subjects.subject import Subject
 
-SUBJECTS: dict[str, str] = {
-    "pattern": "chaosctl.runner.subjects.pattern:PatternSubject",
-    "command": "chaosctl.runner.subjects.program:ProgramSubject",
-    "services": "chaosctl.runner.subjects.services:ServicesSubject",
+
+class SubjectClasses(NamedTuple):
+    """The two classes of a kind of subject, as "module:Class". Validating a file need not import the runner."""
+
+    subject: str
+    """The `Subject`, which runs it."""
+    scope: str = "chaosctl.experiment.validation.scope:Scope"
+    """The `Scope`, which has the defaults and the validation of its file."""
+
+
+SUBJECTS: dict[str, SubjectClasses] = {
+    "services": SubjectClasses(
+        "chaosctl.runner.subjects.services:ServicesSubject", "chaosctl.experiment.validation.services:ServicesScope"
+    ),
+    "pattern": SubjectClasses(
+        "chaosctl.runner.subjects.pattern:PatternSubject", "chaosctl.experiment.validation.pattern:PatternScope"
+    ),
+    "command": SubjectClasses(
+        "chaosctl.runner.subjects.program:ProgramSubject", "chaosctl.experiment.validation.scope:ProgramScope"
+    ),
 }
-"""For each key of `[system]` that names a subject, its class as "module:Class". A run imports only its own."""
+"""By the key of `[system]` that names the subject."""
 
 
-def load_subject(key: str) -> "type[Subject]":
-    return cast("type[Subject]", load(SUBJECTS[key]))
+def load_scope(key: str) -> "type[Scope]":
+    return cast("type[Scope]", load(SUBJECTS[key].scope))
 
 
 def subject_of(experiment: "Experiment") -> "Subject":
     """Return the subject of a validated experiment. Also activates the user's code, which may define it."""
     experiment.code.activate()
-    key = next(key for key in SUBJECTS if getattr(experiment.system, key))
-    return load_subject(key)(experiment)
+    key = next(key for key in SUBJECTS if getattr(experiment.system, key, None))
+    return cast("type[Subject]", load(SUBJECTS[key].subject))(experiment)

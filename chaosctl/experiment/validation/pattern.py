@@ -1,0 +1,215 @@
+"""The scope of a pattern: its roles, messages, events and points, and whether its options can work together."""
+
+from collections.abc import Mapping
+
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.model import Experiment, FaultTable, TableWithOptions
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.timeouts import Timeouts
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.options import check_options, duration_options
+from chaosctl.experiment.validation.scope import GENERIC_TARGETS, LEADER_TARGETS, Scope, Selection, selected_name
+from chaosctl.experiment.values import TomlTable, duration_text
+from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
+from chaosctl.node.vocabulary import disk_points, event_names, message_types
+from chaosctl.support.user_code import is_user_file
+
+
+class PatternScope(Scope):
+    """`system.pattern`. A pattern declares its own defaults, so the file gets none."""
+
+    own_keys = (("system", "broken"), ("system", "roles"), ("system", "options"))
+    target_keywords = (*GENERIC_TARGETS, *LEADER_TARGETS)
+    pattern: Pattern
+
+    def __init__(
+        self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
+    ) -> None:
+        super().__init__(experiment, catalogue, diagnostics, selection)
+        self.roles = tuple(self.pattern.roles)
+        self._owner_of_names = self.pattern.name
+        self.messages = message_types(tuple(self.pattern.roles.values()))
+
+    # The steps of loading.
+
+    @classmethod
+    def is_named(cls, key: str, data: TomlTable, catalogue: Catalogue) -> bool:
+        return selected_name(data, "system", key, catalogue.patterns) is not None
+
+    @classmethod
+    def select(cls, data: TomlTable, catalogue: Catalogue) -> Selection:
+        name = selected_name(data, "system", "pattern", catalogue.patterns)
+        assert name is not None, "`is_named` has found it"
+        pattern = catalogue.load_pattern(name)
+        workload = super().select(data, catalogue).workload or pattern.workloads[0]
+        return Selection(
+            workload, {"system": pattern.options, "workload": catalogue.workload_options(workload)}, pattern
+        )
+
+    def check_options(self, tables: Mapping[str, TableWithOptions]) -> None:
+        """Check that the pattern has as many accounts or items as the workload needs.
+
+        Some options exist in both tables. Clients of a bank with 10 `accounts` may use 5 of them, but not 20.
+        """
+        has_errors = any(self.diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
+        if self.workload not in self.pattern.workloads or has_errors:
+            return
+
+        system_options = self.pattern.options(**tables["system"].options)
+        workload_struct = self.selection.option_structs["workload"]
+        for name in workload_struct.inherited_from_pattern:
+            available = getattr(system_options, name)
+            requested = tables["workload"].options.get(name)
+            if requested is not None and requested > available:
+                problem = f"must be at most {available}, as system.options.{name} says."
+                self.diagnostics.add(("workload", "options", name), problem)
+            elif requested is None and not self.experiment.workload.script:
+                # The workload takes the pattern's value, so that must be valid for the workload too.
+                check_options(workload_struct, {name: available}, ("system", "options"), self.diagnostics)
+
+    def check_subject(self) -> None:
+        system = self.experiment.system
+        pattern = self.pattern
+        if system.pattern is not None and system.pattern not in self.catalogue.patterns:  # It is misspelt.
+            problem = unknown_name_text("pattern", system.pattern, self.catalogue.patterns)
+            self.diagnostics.add(("system", "pattern"), problem)
+
+        self._check_roles()
+        for check in (self._check_placement, self._check_quorums, self._check_replication):
+            if self.nodes is not None and not self.diagnostics.has_error_at("system"):
+                check(pattern.place(list(self.nodes), system.roles))
+        if system.broken and system.broken not in pattern.broken:
+            problem = unknown_name_text("broken variant", system.broken, tuple(pattern.broken))
+            self.diagnostics.add(("system", "broken"), problem)
+
+        kind = self.experiment.workload.kind
+        if kind in self.catalogue.workloads and kind not in pattern.workloads and not is_user_file(kind):
+            problem = f'{pattern.name} does not support "{kind}". Valid: {join_names(pattern.workloads)}.'
+            self.diagnostics.add(("workload", "kind"), problem)
+
+    def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
+        self._reject_service_faults(fault, path)
+        if fault.kind == "command":
+            self.diagnostics.add(
+                (*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults."
+            )
+
+    def check_finished(self, experiment: Experiment) -> None:
+        """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
+        names = duration_options(self.pattern.options)
+        for max_name in sorted(names):
+            min_name = max_name.removesuffix("_max") + "_min"
+            if not max_name.endswith("_max") or min_name not in names:
+                continue
+            seconds = Timeouts(experiment, self.pattern).seconds_by_option
+            if seconds[min_name] > seconds[max_name]:
+                name_in_file = max_name if max_name in experiment.system.options else min_name
+                values = f"{duration_text(seconds[min_name])} and {duration_text(seconds[max_name])}"
+                problem = f"{min_name} must not be above {max_name}, but they are {values}."
+                self.diagnostics.add(("system", "options", name_in_file), problem)
+
+    # Roles and quorums.
+
+    def _check_roles(self) -> None:
+        """Check that `[system.roles]` gives roles of the pattern to existing nodes."""
+        for role, nodes in self.experiment.system.roles.items():
+            path: KeyPath = ("system", "roles", role)
+            if role not in self.pattern.roles:
+                self.diagnostics.add(path, unknown_name_text("role", role, tuple(self.pattern.roles)), at_key=True)
+            if not nodes and not self.diagnostics.has_error_at(*path):
+                self.diagnostics.add(path, "must have at least 1 node. Remove the role to use the default.")
+            for number, node in enumerate(nodes):
+                self.check_node(node, (*path, number))
+                if node in nodes[:number]:
+                    self.diagnostics.add((*path, number), f'"{node}" appears twice.')
+
+    def _check_placement(self, nodes_by_role: dict[str, list[str]]) -> None:
+        """Report an assignment of roles to nodes with which the pattern cannot work."""
+        system = self.experiment.system
+        for role, reason in self.pattern.placement_errors(system.node_names(), nodes_by_role):
+            if role in system.roles:
+                self.diagnostics.add(("system", "roles", role), reason)
+            else:  # The default placement follows from the nodes.
+                self.diagnostics.add(("system", "nodes"), reason, at_key=True)
+
+    def _check_quorums(self, nodes_by_role: dict[str, list[str]]) -> None:
+        """Check that the quorums of both phases are possible and intersect (Howard et al., "Flexible Paxos", 2016).
+
+        A quorum of phase 1 elects a leader, and one of phase 2 decides a value. They must share a node, or a new leader
+        may miss a decision. Of five voters, quorums of 4 and 2 always share one, but quorums of 3 and 2 need not.
+        """
+        system = self.experiment.system
+        pattern = self.pattern
+        if pattern.quorum is None:
+            return
+        voter_count = len(nodes_by_role[pattern.quorum_role] if pattern.quorum_role else system.node_names())
+        phase_1, phase_2 = pattern.options(**system.options).quorums(pattern.quorum(voter_count))
+
+        path: KeyPath = ("system", "options")
+        for size in (phase_1, phase_2):
+            if not 1 <= size <= voter_count:
+                self.diagnostics.add(path, f"a quorum must have 1 to {voter_count} nodes, not {size}.", at_key=True)
+                return
+        if phase_1 + phase_2 <= voter_count:
+            self.diagnostics.add(
+                path,
+                f"quorums of {phase_1} (phase 1) and {phase_2} (phase 2) nodes may not overlap. "
+                f"Their sum must be more than {voter_count}.",
+                at_key=True,
+            )
+
+    def _check_replication(self, nodes_by_role: dict[str, list[str]]) -> None:
+        """Check the options of Dynamo-style replication, if the pattern has them.
+
+        Each key is stored on `n` replicas, by default on all. A read waits for `r` of these, and a write for `w`.
+        """
+        system = self.experiment.system
+        if "n" not in self.pattern.options.__struct_fields__ or "replica" not in self.pattern.roles:
+            return
+
+        replica_count = len(nodes_by_role["replica"])
+        replication_factor = system.options.get("n") or replica_count
+        maximums = {"n": replica_count, "r": replication_factor, "w": replication_factor}
+        for name, maximum in maximums.items():
+            if system.options.get(name, 0) > maximum:
+                problem = f"must be at most {maximum}: there are no more replicas."
+                self.diagnostics.add(("system", "options", name), problem)
+
+    # Names.
+
+    def servers(self) -> tuple[str, ...]:
+        system = self.experiment.system
+        if self.diagnostics.has_error_at("system", "options"):  # The backend is unknown, so accept any server.
+            return (*(server_of(node) for node in self.nodes or ()), MESSAGE_BROKER)
+        if self.nodes is None or self.diagnostics.has_error_at("system"):
+            return ()
+        placement = self.pattern.place(list(self.nodes), system.roles)
+        databases = tuple(server_of(node) for node in self.pattern.servers(system.options, placement))
+        return (*databases, MESSAGE_BROKER) if self.pattern.broker(system.options) else databases
+
+    def check_event(self, word: str, path: KeyPath) -> None:
+        self._check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
+
+    def check_point(self, role: str | None, call: str, path: KeyPath) -> None:
+        if role is None:
+            return
+        if role not in self.pattern.roles:
+            self.diagnostics.add(path, unknown_name_text("role", role, tuple(self.pattern.roles)))
+            return
+        role_class = self.pattern.roles[role]
+        variants = [variant for variant in self.pattern.all_role_classes() if issubclass(variant, role_class)]
+        valid_calls = list(disk_points(*variants))  # A broken variant of the role may have writes of its own.
+        if self.pattern.broker_role:  # The acknowledgement of a message in the broker is a point too.
+            valid_calls.append("acknowledge")
+
+        method, _, message = call.partition(".")
+        if method in {"send", "reply", "rpc"} and message:
+            self.check_message(message, path)
+        elif valid_calls and call not in valid_calls:
+            points = [f"{role}.{name}" for name in valid_calls]
+            self.diagnostics.add(path, unknown_name_text("point", f"{role}.{call}", points))
+
+    def _check_leader(self, word: str, path: KeyPath) -> None:
+        if self.pattern.leader_event is None:
+            self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
