@@ -316,12 +316,7 @@ class SystemTable(TableWithOptions):
     @property
     def is_external(self) -> bool:
         """Whether the nodes are external programs and not a built-in pattern."""
-        return self.command is not None or self.has_services
-
-    @property
-    def has_services(self) -> bool:
-        """Whether the nodes are services."""
-        return bool(self.services)
+        return self.command is not None or bool(self.services)
 
     @property
     def has_named_services(self) -> bool:
@@ -827,7 +822,7 @@ class Experiment(Table):
 
     @property
     def has_trials(self) -> bool:
-        """Whether each fault is a *trial*: it hits a single request to an otherwise idle application.
+        """Whether each fault is a trial.
 
         No key says so directly. A file with `application` gets these three settings (trial_file.py).
         """

@@ -4,27 +4,30 @@ In Paxos with separate roles, for example, n1 may be the proposer and n2 to n4 t
 n1, because the pattern names the proposer as its `serving_role`. Both the validation and the run need these facts.
 """
 
-from chaosctl.experiment.model import Experiment
+from typing import NamedTuple
+
+from chaosctl.experiment.model import Experiment, SystemTable
 from chaosctl.node.pattern import Pattern
 
 NodesByRole = dict[str, tuple[str, ...]]
 
 
-def place_roles(experiment: Experiment, pattern: Pattern | None) -> NodesByRole:
-    """Return the nodes of each role. In an application, each service is a role. Other systems have none."""
+class Placement(NamedTuple):
+    """The nodes of each role, and the nodes that clients talk to."""
+
+    nodes_by_role: NodesByRole
+    serving_nodes: tuple[str, ...]
+
+
+def place_pattern(system: SystemTable, pattern: Pattern) -> Placement:
+    nodes = system.node_names()
+    nodes_by_role = {role: tuple(hosts) for role, hosts in pattern.place(nodes, system.roles).items()}
+    return Placement(nodes_by_role, nodes_by_role[pattern.serving_role] if pattern.serving_role else tuple(nodes))
+
+
+def place_services(experiment: Experiment) -> Placement:
+    """Return the placement in which each service is a role. The short form has no role, unless it has effects."""
     system = experiment.system
-    if pattern is not None:
-        return {role: tuple(nodes) for role, nodes in pattern.place(system.node_names(), system.roles).items()}
-    if system.has_named_services or experiment.expect.effects:
-        return {service: tuple(nodes) for service, nodes in system.replicas().items()}
-    return {}
-
-
-def find_serving_nodes(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
-    """Return the nodes that clients talk to."""
-    placement = place_roles(experiment, pattern)
-    if experiment.is_application:
-        return tuple(node for name in experiment.system.client_facing_services() for node in placement[name])
-    if pattern is not None and pattern.serving_role:
-        return placement[pattern.serving_role]
-    return tuple(experiment.system.node_names())
+    replicas = {service: tuple(nodes) for service, nodes in system.replicas().items()}
+    serving_nodes = tuple(node for name in system.client_facing_services() for node in replicas.get(name, ()))
+    return Placement(replicas if system.has_named_services or experiment.is_application else {}, serving_nodes)

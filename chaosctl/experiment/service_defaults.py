@@ -48,32 +48,26 @@ EVENTUAL_SETTLE_TIME = "10s"
 
 def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
-    system = data["system"]
     workload = data.setdefault("workload", {})
     if not isinstance(workload, dict) or not isinstance(data.setdefault("expect", {}), dict):
         return
     if isinstance(workload.get("kind"), list | dict):  # Unhashable, so the look-ups below would raise.
         return
 
-    services = service_tables(system)
-    if "nodes" in system and list(services) != [SINGLE_SERVICE_NAME]:
-        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
-    tested_class = None
-    for name, service in services.items():
-        if server_class := catalogue.find_system(service.get("kind")):
-            _add_server_defaults(service, server_class, is_tested=len(services) == 1)
-            tested_class = server_class if len(services) == 1 else None
-        if len(services) == 1:
-            _add_node_count(data, name, tested_class)
-    if _has_named_programs(system) or data["expect"].get("effects"):
-        system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
-
+    tested_class = _add_system_defaults(data, catalogue, diagnostics)
     network = data.setdefault("network", {})
     if isinstance(network, dict):
         network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
 
     uses_default_plan = "faults" not in data and "script" not in workload  # A script gets no faults by default.
-    _add_workload_defaults(data, tested_class, uses_default_plan=uses_default_plan)
+    workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
+    if data["expect"].get("effects"):
+        workload.setdefault("kind", application.APPLICATION_WORKLOAD)
+        workload.setdefault("rate", application.DEFAULT_RATE)
+    if tested_class:
+        _add_server_workload(data, tested_class)
+    else:
+        _add_program_workload(data, uses_default_plan=uses_default_plan)
 
     if "eventual" in _promises(data):
         data.setdefault("settle", EVENTUAL_SETTLE_TIME)
@@ -83,6 +77,26 @@ def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
 
 
 # `[system]`.
+
+
+def _add_system_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> SystemClass | None:
+    """Add the keys of `[system]` and of its services. Return the class of the server that is tested, if any."""
+    system = data["system"]
+    services = service_tables(system)
+    if "nodes" in system and list(services) != [SINGLE_SERVICE_NAME]:
+        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
+    if _has_named_programs(system) or data["expect"].get("effects"):
+        system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
+
+    classes = {name: catalogue.find_system(service.get("kind")) for name, service in services.items()}
+    for name, server_class in classes.items():
+        if server_class:
+            _add_server_defaults(services[name], server_class, is_tested=len(services) == 1)
+    if len(services) != 1:
+        return None
+    ((name, server_class),) = classes.items()
+    _add_node_count(data, name, server_class)
+    return server_class
 
 
 def _add_server_defaults(service: TomlTable, server_class: SystemClass, *, is_tested: bool) -> None:
@@ -116,44 +130,40 @@ def _add_node_count(data: TomlTable, name: str, server_class: SystemClass | None
 # `[workload]` and the checks that follow from it.
 
 
-def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, uses_default_plan: bool) -> None:
-    """Add the kind of the workload, its mix of operations, and its checks."""
-    system = data["system"]
-    workload = data["workload"]
-    operations = _first_operations(system)
-    workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
-    if data["expect"].get("effects"):
-        workload.setdefault("kind", application.APPLICATION_WORKLOAD)
-        workload.setdefault("rate", application.DEFAULT_RATE)
-
-    workload_kind = workload.get("kind")
-    if not workload_kind:
-        workload_kind = next(iter(system_class.workloads), None) if system_class else _infer_workload(operations)
-    if workload_kind is None or workload_kind not in INTERFACES:
+def _add_server_workload(data: TomlTable, server_class: SystemClass) -> None:
+    """Add the first workload of a tested server, and the checks that it promises to pass."""
+    kind = data["workload"].get("kind") or next(iter(server_class.workloads), None)
+    if kind not in INTERFACES:
         return
-    workload["kind"] = workload_kind
-    if isinstance(operations, dict):
-        is_stepwise = bool(data.get("stepwise", uses_default_plan))
-        _add_operation_mix(workload, operations, is_stepwise=is_stepwise)
-
-    checks = _default_checks(data, workload_kind, system_class, uses_default_plan=uses_default_plan)
+    data["workload"]["kind"] = kind
+    checks = _checks(kind, _promises(data), is_strict=False)
+    if kind.startswith("txn-"):
+        (server,) = service_tables(data["system"]).values()
+        checks += _isolation_checks(server, server_class)
     data["expect"].setdefault("checks", list(checks))
 
 
-def _default_checks(
-    data: TomlTable, workload: str, system_class: SystemClass | None, *, uses_default_plan: bool
-) -> tuple[str, ...]:
-    """Return the checks of a service whose file names none."""
-    checks = DEFAULT_CHECKS.get(workload, ())
-    promises = _promises(data)
-    # Promises can also make the checks stricter: a queue that does not promise "at-least-once" must deliver only once.
-    # A file without any promise is held to that only if it is the user's own service under the default plan.
-    if promises or (uses_default_plan and system_class is None):
-        checks = promised_checks(workload, promises) or checks
-    if system_class and workload.startswith("txn-"):
-        (server,) = service_tables(data["system"]).values()
-        checks += _isolation_checks(server, system_class)
-    return checks
+def _add_program_workload(data: TomlTable, *, uses_default_plan: bool) -> None:
+    """Add the workload that fits the operations of the user's program, its mix of operations, and its checks."""
+    workload = data["workload"]
+    operations = _first_operations(data["system"])
+    kind = workload.get("kind") or _infer_workload(operations)
+    if kind is None or kind not in INTERFACES:
+        return
+    workload["kind"] = kind
+    if isinstance(operations, dict):
+        _add_operation_mix(workload, operations, is_stepwise=bool(data.get("stepwise", uses_default_plan)))
+    data["expect"].setdefault("checks", list(_checks(kind, _promises(data), is_strict=uses_default_plan)))
+
+
+def _checks(workload: str, promises: list[str], *, is_strict: bool) -> tuple[str, ...]:
+    """Return the checks of a service whose file names none.
+
+    Promises can also make the checks stricter: a queue that does not promise "at-least-once" must deliver only once.
+    A file without any promise is held to that only if it `is_strict`.
+    """
+    checks = promised_checks(workload, promises) if promises or is_strict else None
+    return checks or DEFAULT_CHECKS.get(workload, ())
 
 
 def _infer_workload(operations: object) -> str | None:

@@ -34,7 +34,7 @@ LEADER = Feature(
 )
 PATTERN = Feature(lambda scope: scope.pattern is not None, "only patterns have it")
 MESSAGES = Feature(
-    lambda scope: not scope.experiment.system.has_services, "chaosctl does not see the messages between servers"
+    lambda scope: not scope.experiment.system.services, "chaosctl does not see the messages between servers"
 )
 ELECTION_MESSAGES = Feature(
     lambda scope: bool(scope.pattern and scope.pattern.election_messages), "this system declares no election messages"

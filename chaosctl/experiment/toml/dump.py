@@ -22,7 +22,7 @@ def dump(experiment: Experiment) -> str:
     # also changes if the user edits one of the Python files that the experiment names.
     if experiment.code:
         lines.append(f"# Digest of the Python files: {experiment.code.digest}")
-    if experiment.system.has_services and not experiment.faults:
+    if experiment.system.services and not experiment.faults:
         lines.append("faults = []")  # Without the key, a service would get the default faults when loaded again.
     data = as_written(experiment)
     write_short_form(data["system"])  # So that `--set` and `[swarm]` name the same keys as in the user's file.

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import Experiment, FaultTable, TableWithOptions
+from chaosctl.experiment.placement import place_pattern
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -209,6 +210,9 @@ class PatternScope(Scope):
         elif valid_calls and call not in valid_calls:
             points = [f"{role}.{name}" for name in valid_calls]
             self.diagnostics.add(path, unknown_name_text("point", f"{role}.{call}", points))
+
+    def _serving_nodes(self) -> tuple[str, ...]:
+        return place_pattern(self.experiment.system, self.pattern).serving_nodes
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
         if self.pattern.leader_event is None:

@@ -26,7 +26,6 @@ from chaosctl.experiment.model import (
     is_client,
     means_clients,
 )
-from chaosctl.experiment.placement import find_serving_nodes
 from chaosctl.experiment.service import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import find_misspelling, join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -260,11 +259,15 @@ class Scope:
             problem = f'chaosctl does not know the "{word}" of your own nodes. Name a node, or "random".'
             self.diagnostics.add(path, problem + self._leader_advice)
 
+    def _serving_nodes(self) -> Sequence[str]:
+        """Return the nodes that clients talk to. Call it only if `[system]` has no error."""
+        return self.experiment.system.node_names()
+
     def _check_client(self, word: str, path: KeyPath) -> None:
         if self.nodes is None or self.diagnostics.has_error_at("system"):
             return
         # The default number of clients depends on the number of nodes that clients talk to.
-        node_count = len(find_serving_nodes(self.experiment, self.pattern))
+        node_count = len(self._serving_nodes())
         client_count = max(self.experiment.workload.client_count(node_count or 1), node_count)
         number = int(word.removeprefix("c"))
         if not 1 <= number <= client_count and not self.diagnostics.has_error_at("workload", "clients"):

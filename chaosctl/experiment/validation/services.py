@@ -17,7 +17,7 @@ from chaosctl.experiment.application import APPLICATION_WORKLOAD, ports_of
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, is_client
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
-from chaosctl.experiment.placement import place_roles
+from chaosctl.experiment.placement import place_services
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.service import INTERFACES, transport_of
 from chaosctl.experiment.service_defaults import add_service_defaults
@@ -52,7 +52,7 @@ class ServicesScope(Scope):
     ) -> None:
         super().__init__(experiment, catalogue, diagnostics, selection)
         system = experiment.system
-        self.roles = tuple(place_roles(experiment, None))
+        self.roles = tuple(place_services(experiment).nodes_by_role)
         self.has_labels = experiment.is_application
         if operations := system.operations():  # Without labels, chaosctl sees only these requests and their answers.
             self.operations = tuple(operations)
@@ -98,6 +98,9 @@ class ServicesScope(Scope):
             if not service.kind or self.catalogue.find_system(service.kind):
                 addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
         return tuple(addresses)
+
+    def _serving_nodes(self) -> tuple[str, ...]:
+        return place_services(self.experiment).serving_nodes
 
 
 def _check_promises(scope: Scope) -> None:

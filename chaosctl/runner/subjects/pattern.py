@@ -7,6 +7,7 @@ from msgspec.structs import asdict, replace
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.placement import place_pattern
 from chaosctl.faults.targets import target_names
 from chaosctl.node import vocabulary
 from chaosctl.node.event import Event
@@ -53,6 +54,7 @@ class PatternSubject(Subject):
         self._name = system.pattern or ""
         self.pattern = pattern = load_pattern(self._name)
         super().__init__(experiment, pattern)
+        self.placement, self.serving_nodes = place_pattern(system, pattern)
 
         self._recovery_s = pattern.grace + self.timeouts.extra_recovery_s
         self.default_workload = next(iter(pattern.workloads), "")

@@ -9,7 +9,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.recording import RunInfo
-from chaosctl.experiment.model import POWER_CUT
+from chaosctl.experiment.model import POWER_CUT, Experiment
+from chaosctl.experiment.placement import place_services
 from chaosctl.experiment.service import transport_of
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
@@ -35,6 +36,10 @@ class ServicesSubject(Subject):
 
     leaves_data = False  # A service may write hundreds of megabytes.
     router_class = AdapterRouter
+
+    def __init__(self, experiment: Experiment) -> None:
+        super().__init__(experiment)
+        self.placement, self.serving_nodes = place_services(experiment)
 
     @cached_property
     def system_class(self) -> type[System] | None:

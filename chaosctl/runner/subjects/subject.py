@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.placement import find_serving_nodes, place_roles
+from chaosctl.experiment.placement import NodesByRole
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.node.pattern import Pattern
 from chaosctl.runner.cluster.launch import NodeProgram
@@ -59,8 +59,8 @@ class Subject:
     def __init__(self, experiment: Experiment, pattern: Pattern | None = None) -> None:
         self.experiment = experiment
         self.nodes = tuple(experiment.system.node_names())
-        self.placement = place_roles(experiment, pattern)
-        self.serving_nodes = find_serving_nodes(experiment, pattern)
+        self.placement: NodesByRole = {}
+        self.serving_nodes = self.nodes
         """The nodes that clients talk to."""
         self.timeouts = Timeouts(experiment, pattern)
 
