@@ -59,14 +59,6 @@ class Uniform(Latency):
         return self
 
 
-class Normal(Latency):
-    """A bell curve, cut off at zero."""
-
-    distribution: Literal["normal"] = "normal"
-    mean: Duration
-    deviation: Duration
-
-
 class Lognormal(Latency):
     """A long tail: `median`, and `sigma` of the underlying normal distribution."""
 
@@ -82,36 +74,11 @@ class Exponential(Latency):
     mean: Duration
 
 
-class Pareto(Latency):
-    """A heavy tail from `min` (xm) up, with exponent `alpha`."""
-
-    distribution: Literal["pareto"] = "pareto"
-    min: Duration
-    alpha: float = Field(gt=0)
-
-
-class MixturePart(Table):
-    """A part of a mixture."""
-
-    weight: Share = Field(gt=0)
-    latency: Latency
-
-
-class Mixture(Latency):
-    """One of several distributions, chosen by weight: `of = [{ weight = 0.9, latency = {...} }, ...]`."""
-
-    distribution: Literal["mixture"] = "mixture"
-    of: list[MixturePart] = Field(min_length=1)
-
-
 DISTRIBUTIONS: dict[str, type[Latency]] = {
     "constant": Constant,
     "uniform": Uniform,
-    "normal": Normal,
     "lognormal": Lognormal,
     "exponential": Exponential,
-    "pareto": Pareto,
-    "mixture": Mixture,
 }
 
 

@@ -228,8 +228,6 @@ def _delay_text(details: dict[str, Any]) -> str | None:
             return f"{mean} on average"
         case {"median": median}:
             return f"a median of {median}"
-        case {"min": low}:
-            return f"at least {low}"
         case other:
             return "varying times" if other else None
 

@@ -21,12 +21,7 @@ LATENCIES = st.one_of(
     st.fixed_dictionaries({"distribution": st.just("constant"), "mean": SHORT_DURATIONS}),
     st.just({"distribution": "uniform", "min": "1ms", "max": "3ms"}),
     st.just({"distribution": "lognormal", "median": "1ms", "sigma": 0.5}),
-    st.just(
-        {
-            "distribution": "mixture",
-            "of": [{"weight": 2, "latency": {"distribution": "exponential", "mean": "1ms"}}],
-        }
-    ),
+    st.just({"distribution": "exponential", "mean": "1ms"}),
 )
 TRIGGERS = st.sampled_from(
     [

@@ -33,10 +33,7 @@ pauses = ["1s", "2m"]
 [[network.links]]
 from = "n1"
 to = "c2"
-latency = { distribution = "mixture", of = [
-    { weight = 1, latency = { distribution = "constant", mean = "1ms" } },  # Usually.
-    { weight = 0.5, latency = { distribution = "pareto", min = "1ms", alpha = 2 } },
-] }
+latency = { distribution = "lognormal", median = "1ms", sigma = 2 }  # Usually quick.
 
 [[faults]]
 kind = "crash"
@@ -81,7 +78,7 @@ def test_valid_file_loads_with_durations_in_seconds(catalogue):
     assert experiment.system.options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
     assert (crash.restart_after, crash.when.source, crash.when.nth) == (2.0, "leader", 3)
     assert (split.at, split.groups) == ((1.0, 2.0), [["leader", "random"], ["rest"]])
-    assert [share.latency.distribution for share in experiment.network.links[0].latency.of] == ["constant", "pareto"]
+    assert experiment.network.links[0].latency.median == 0.001
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,6 @@ expect = { tolerance = SHARE, thresholds = [{ metric = "availability", min = SHA
 loss = SHARE
 duplicate = SHARE
 links = [{ to = "n1", loss = SHARE, duplicate = SHARE }]
-latency = { distribution = "mixture", of = [{ weight = SHARE, latency = "1ms" }] }
 """
 
 SERVER = """

@@ -276,7 +276,6 @@ def test_node_restarts_only_after_its_last_crash(store):
         ),
         ("delay", {"amount": {"random": ["100ms", "300ms"]}}, "are delayed by 100 ms to 300 ms"),
         ("delay", {"latency": {"distribution": "exponential", "mean": "5ms"}}, "delayed by 5 ms on average"),
-        ("delay", {"latency": {"distribution": "pareto", "min": "5ms"}}, "delayed by at least 5 ms"),
     ],
 )
 def test_link_fault_is_described_by_its_settings(store, kind, details, expected):

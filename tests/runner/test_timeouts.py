@@ -98,11 +98,6 @@ def test_grace_ignores_an_effectively_infinite_timeout(option):
     assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace_s > 30
 
 
-def test_a_latency_without_a_finite_mean_gives_a_finite_run():
-    heavy_tail = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
-    assert plan_of(on_slow_network("raft"), overrides=[heavy_tail]).grace_s < 10
-
-
 def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):
     """Here any two transfers at the same time end in a lock timeout."""
     overrides = ["system.options.backend=embedded", 'expect.runtimes=["simulation"]', "workload.options.audits=0"]

@@ -20,7 +20,6 @@ from chaosctl.experiment.model import (
     Latency,
     LinkRule,
     Match,
-    MixturePart,
     NetworkTable,
     OperationTable,
     QueryTable,
@@ -67,7 +66,7 @@ def schema(catalogue: Catalogue) -> Schema:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
     faults = {name: catalogue.load_fault(name) for name in catalogue.faults}
     models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
-    models += [Latency, MixturePart, *DISTRIBUTIONS.values()]
+    models += [Latency, *DISTRIBUTIONS.values()]
     definitions, name_of = _generate_definitions(models)
 
     # The model declares only the base classes of faults and latencies, so pydantic knows no alternatives. We replace
