@@ -109,7 +109,9 @@ def find_experiment(name_or_path: str) -> Path:
     if matches:
         raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
     if path.is_dir():
-        raise BadInput(f"{name_or_path}: this is a folder. {_file_in_folder_hint(path)}")
+        files = sorted(path.glob("*.toml"))
+        hint = f"Name a file in it, such as {files[0]}." if files else "Name an experiment file."
+        raise BadInput(f"{name_or_path}: this is a folder. {hint}")
     hint = _no_match_hint(path, requested_name, built_in_names)
     raise BadInput(f"{name_or_path}: no such file or built-in experiment. {hint}")
 
@@ -156,11 +158,6 @@ def _closest_name(path: Path, requested_name: str, built_in_names: list[str]) ->
         return built_in
     stem = nearest_name(_stem(requested_name), [_stem(name) for name in built_in_names])
     return next((name for name in built_in_names if _stem(name) == stem), None)
-
-
-def _file_in_folder_hint(path: Path) -> str:
-    files = sorted(path.glob("*.toml"))
-    return f"Name a file in it, such as {files[0]}." if files else "Name an experiment file."
 
 
 def _stem(name: str) -> str:

@@ -18,7 +18,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from chaosctl.experiment.subject import APPLICATION_TEXT, service_text, system_text
+from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text, system_text
 from chaosctl.experiment.values import Duration, DurationRange, OptionalShare, Range, Share, duration_text
 from chaosctl.support.user_code import UserCode, is_user_file
 

@@ -51,7 +51,9 @@ def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> UserCode:
     code = UserCode.read(folder, files.values())
     for path, name in files.items():
         if not code.has(name):
-            diagnostics.add(path, _missing_file_text(folder, name))
+            closest = nearest_name(name, [file.name for file in folder.glob("*.py")])
+            hint = f' Did you mean "{closest}"?' if closest else ""
+            diagnostics.add(path, f"no such file: {folder / name}.{hint}")
     diagnostics.raise_if_any()
     return code
 
@@ -87,12 +89,6 @@ def _absolute_system_file(folder: Path, name: str) -> str:
     """Return the absolute path of a system's file. The process beside each node loads it, and has no `code_folder`."""
     file = folder / name if os.path.isfile(folder / name) else Path(name)
     return str(file.absolute())
-
-
-def _missing_file_text(folder: Path, name: str) -> str:
-    closest = nearest_name(name, [file.name for file in folder.glob("*.py")])
-    hint = f' Did you mean "{closest}"?' if closest else ""
-    return f"no such file: {folder / name}.{hint}"
 
 
 def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:

@@ -192,17 +192,13 @@ def toml_text(value: object) -> str:
         return "true" if value else "false"
     if isinstance(value, str):
         quoted = json.dumps(value, ensure_ascii=False)  # TOML accepts these escapes of JSON.
-        return _INVISIBLE.sub(_unicode_escape, quoted)
+        return _INVISIBLE.sub(lambda match: f"\\U{ord(match[0]):08x}", quoted)
     if isinstance(value, list | tuple):
         return "[" + ", ".join(toml_text(item) for item in value) + "]"
     if isinstance(value, dict):
         pairs = ", ".join(toml_assignments(value))
         return f"{{ {pairs} }}" if pairs else "{}"
     return str(value)
-
-
-def _unicode_escape(match: re.Match[str]) -> str:
-    return f"\\U{ord(match[0]):08x}"
 
 
 def toml_assignments(table: TomlTable) -> list[str]:

@@ -19,7 +19,7 @@ from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, LATEST_LINK
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.analysis.verdict.result import in_report_order
-from chaosctl.experiment.subject import system_text
+from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.causes import likely_causes
 from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.formatting import as_expected_note, format_bounds, format_rounded, join_nonempty

@@ -22,8 +22,8 @@ from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import RESET
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.services.traffic.decoder import Decoder
-from chaosctl.services.traffic.frame import Frame
 from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.stream import Frame
 
 MAX_REMEMBERED = 1024
 """How many requests per run, exchanges per connection, and IDs per exchange are kept, to bound the memory."""

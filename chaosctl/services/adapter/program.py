@@ -23,8 +23,8 @@ from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, 
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.service import HttpService, Operation
 from chaosctl.services.adapter.http.session import HttpSession
-from chaosctl.services.adapter.tcp_sockets import has_tcp_socket
 from chaosctl.services.linux.process_tree import descendants
+from chaosctl.services.linux.tcp_table import has_tcp_socket
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery
 from chaosctl.services.servers.system import Indeterminate, Refused
 

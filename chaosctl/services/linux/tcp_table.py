@@ -7,7 +7,8 @@ A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 """
 
 import struct
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Container, Iterable, Iterator
+from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import NamedTuple
@@ -66,3 +67,20 @@ def parse_tcp_table(table: bytes, states: Container[int] = ALL_STATES) -> Iterat
             state=int(state, 16),
             inode=int(inode),
         )
+
+
+def has_listener(ports: Collection[int]) -> bool:
+    """Return whether anything listens at one of these ports, in the network namespace of the caller."""
+    listeners = parse_tcp_table(read_tcp_table(), states={LISTEN})
+    return any(listener.local_port in ports for listener in listeners)
+
+
+def has_tcp_socket(pids: Iterable[int]) -> bool:
+    """Return whether one of these processes listens or is connected, in the network namespace of the caller."""
+    socket_links = {f"socket:[{socket.inode}]" for socket in parse_tcp_table(read_tcp_table())}
+    for pid in pids:
+        with suppress(OSError):  # The process may exit, or close a file.
+            descriptors = Path(f"/proc/{pid}/fd").iterdir()
+            if any(str(descriptor.readlink()) in socket_links for descriptor in descriptors):
+                return True
+    return False

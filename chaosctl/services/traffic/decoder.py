@@ -13,13 +13,12 @@ differ between requests. Faults can aim at a label. Traffic that we cannot read,
 from functools import partial
 
 from chaosctl.services.traffic.amqp import AmqpParser
-from chaosctl.services.traffic.frame import Frame
 from chaosctl.services.traffic.http import HttpParser
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.mariadb import MariaDbParser
 from chaosctl.services.traffic.postgresql import PostgreSqlParser
 from chaosctl.services.traffic.redis import RedisParser
-from chaosctl.services.traffic.stream import ByteStream, Parser, Parsing, Unreadable
+from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Parsing, Unreadable
 
 PARSERS: dict[str, type[Parser]] = {
     "postgresql": PostgreSqlParser,

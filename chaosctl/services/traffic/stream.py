@@ -11,7 +11,8 @@ message lies in the chunk and which IDs of clients' requests it contains.
 from collections.abc import Callable, Generator, Sized
 from typing import Protocol, TypeAlias, TypeVar
 
-from chaosctl.services.traffic.frame import Frame
+import msgspec
+
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.labels import Meaning
 
@@ -25,6 +26,31 @@ MAX_KEPT_BYTES = 256 * 1024
 
 MAX_TABLE_ENTRIES = 20_000
 """Bounds each table of a connection: unanswered requests, prepared statements, channels."""
+
+
+class Frame(msgspec.Struct, frozen=True, kw_only=True):
+    """A message with a label. Handshakes and heartbeats get no frame: they are the bytes between frames."""
+
+    start: int
+    """Where the message begins in the bytes that were just fed, or 0 if it began in earlier ones."""
+    end: int
+    """One past its last byte, which is always among those just fed."""
+    label: str
+    """Such as `COMMIT (INSERT payments)`: the same for every request, without values or secrets."""
+    is_answer: bool = False
+    commits: bool = False
+    """The message may make a lasting change, or answers such a message without an error."""
+    exchange: int = 0
+    """A number that related messages of one connection share.
+
+    Those are a request and its answer, all messages of a transaction, or a broker's delivery and its ack.
+    """
+    ids: frozenset[str] = frozenset()
+    """The IDs of clients' requests that occur in this message, among those that `FollowedIds` looks for.
+
+    An AMQP ack has the IDs of the messages that it acknowledges. Other messages may lack the ID of their request: a
+    COMMIT has none, but the INSERT with the same `exchange` does.
+    """
 
 
 class Unreadable(Exception):

@@ -14,9 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from chaosctl.services.traffic.decoder import Decoder
-from chaosctl.services.traffic.frame import Frame
 from chaosctl.services.traffic.ids import FollowedIds
-from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES
+from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, Frame
 from tests.services.traffic import wire
 from tests.services.traffic.wire import Traffic, Turn, client_sends, load_recording, server_kind_of, server_sends
 

@@ -35,7 +35,7 @@ from chaosctl.analysis.history.files.log_files import is_torn
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, FaultRow, MessageRow, StoredRows, read_operations, read_rows
-from chaosctl.experiment.subject import APPLICATION_TEXT, service_text
+from chaosctl.experiment.system_text import APPLICATION_TEXT, service_text
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
