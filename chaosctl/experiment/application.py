@@ -1,8 +1,7 @@
 """Facts about an application in `[system.services]`: its ports, which service answers a query, and its default faults.
 
-Services are of three sorts. A *server* is a database or broker that chaosctl starts from its `kind`. A *program* is the
-user's own code. A *stub* is a program that stands in for an outside API, so only the calls to it get faults. A program
-with `once`, such as a migration, ends before the others start, so it has no address and gets no faults.
+A *stub* is a program that stands in for an outside API, so only the calls to it get faults. A program with `once`, such
+as a migration, ends before the others start, so it has no address and gets no faults.
 
 Applications lose or repeat work between two steps, such as a commit and a publish. So the default faults disturb the
 links to one service at a time, while the other links work:

@@ -9,8 +9,8 @@ The *plan* is this list of faults, each with its start time. For three nodes it 
 4. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
 
 The order matters. A node whose answer is lost may repeat the request, so that an operation takes effect twice. A check
-can prove that only while few operations are indeterminate (the client does not know whether they took effect). Such
-operations could explain the extra effect, and every fault adds more of them. So resets and delays come first.
+can prove that only while few operations are indeterminate. Such operations could explain the extra effect, and
+every fault adds more of them. So resets and delays come first.
 
 Crashes come last, and all nodes restart twice. A wrong recovery often damages the log, and only the next recovery shows
 the damage. The first node gets the most faults, because small services usually make it the primary.

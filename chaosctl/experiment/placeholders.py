@@ -1,7 +1,7 @@
-"""Placeholders in `[system.service]`: `{data}`, `{listen:8080}`, `{key}` or `{value|base64}`.
+"""Placeholders of a service: `{data}`, `{listen:8080}`, `{key}` or `{value|base64}`.
 
 The commands and HTTP requests of a service are *templates*: TOML values whose strings may hold placeholders. The
-validation looks for unknown ones. The *adapter*, a process that starts a node and sends it requests, fills them in:
+validation looks for unknown ones. The adapter fills them in:
 
     fill({"path": "/kv/{key}", "body": "{value}"}, {"key": 7, "value": 3}) == {"path": "/kv/7", "body": 3}
 

@@ -1,7 +1,6 @@
 """The template of `chaosctl new`: a valid experiment with one fault, and all options as comments.
 
-The experiment tests a *pattern*, a protocol that chaosctl runs itself, such as Raft. The pattern's own declarations
-supply the rest: its workloads, its options, and its *broken variants*, which have a deliberate bug.
+The pattern's own declarations supply the rest: its workloads, its options, and its broken variants.
 """
 
 from typing import Any, get_type_hints

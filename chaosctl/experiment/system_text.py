@@ -10,10 +10,7 @@ APPLICATION_TEXT = "your application"
 
 
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
-    """Describe a system with its options and its size: "paxos (backoff 20ms), 5 nodes".
-
-    `broken` names a variant of a built-in protocol that has a deliberate bug.
-    """
+    """Describe a system with its options and its size: "paxos (backoff 20ms), 5 nodes"."""
     settings = [f"broken variant {broken}"] if broken else []
     for name, value in options.items():
         text = value if isinstance(value, str) else toml_text(value)

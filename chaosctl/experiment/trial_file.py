@@ -1,7 +1,7 @@
 """Writes and reads the experiment files with which `chaosctl explore` reports a bug in an application.
 
 `explore` sends single requests to the user's programs, and injects a fault at one message of each request.
-A *trial* is one request with one fault. A file of trials names the application, and lists only the faults:
+A file of trials names the application, and lists only the faults:
 
     application = "shop.toml"
 
@@ -77,7 +77,7 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
 def with_application(data: TomlTable, file: Path) -> TomlTable:
     """Return `data` with the system and the effects of the application's `file`, which must be valid.
 
-    An effect is what a request must cause, such as a row in a table. Raises BadInput if the file has none.
+    Raises BadInput if the file has no effects.
     """
     application = _read(file)
     apply_overrides(application, data.get("set", []))

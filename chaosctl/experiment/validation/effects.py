@@ -1,8 +1,8 @@
 """Semantic checks of the effects, outcomes and pending work in `[expect]`.
 
-An *effect* is what an operation must cause, such as a row in a table. Its query lists the IDs of the operations that
-caused it. An *outcome* is a set of effects that belong together: an order is either paid, or paid and refunded. A
-*pending* query counts unfinished work, so that chaosctl can tell an effect that is late from one that is lost.
+The query of an effect lists the IDs of the operations that caused it. An *outcome* is a set of effects that belong
+together: an order is either paid, or paid and refunded. A *pending* query counts unfinished work, so that chaosctl can
+tell an effect that is late from one that is lost.
 
     [expect.effects]
     payment = { sql = "SELECT order_id FROM payments" }

@@ -1,7 +1,6 @@
 """Validates `[system.options]` and `[workload.options]` against the struct that a pattern or workload declares.
 
-A pattern is a protocol that chaosctl runs itself, such as Raft, and a workload is what its clients do. The type of a
-field says what the file may write: `retransmit: Timeout = 0.05` allows `retransmit = "80ms"`.
+The type of a field says what the file may write: `retransmit: Timeout = 0.05` allows `retransmit = "80ms"`.
 
 The structs use msgspec, so that node processes need not import pydantic. msgspec stops at the first error, so options
 are checked one by one. Durations such as "50ms" are converted to seconds, and "20%" to 0.2.

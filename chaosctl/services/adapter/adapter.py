@@ -1,11 +1,10 @@
-"""The *adapter*: the process beside each node of a real service. It starts the service, and sends it operations.
+"""The adapter: the process beside each node of a real service. It starts the service, and sends it operations.
 
     runner <-- JSON lines on stdin and stdout --> adapter <-- HTTP, SQL, ... --> the service's programs
 
-The runner is the main process of chaosctl, which plays the clients and injects the faults. To the runner, the adapter
-is an ordinary node that speaks Maelstrom's protocol. It answers `init` when the service is ready, and ends when the
-service ends. A crash kills it together with the service, and a restart begins a new adapter. A pause stops only the
-service.
+To the runner, the adapter is an ordinary node that speaks Maelstrom's protocol. It answers `init` when the service is
+ready, and ends when the service ends. A crash kills it together with the service, and a restart begins a new adapter.
+A pause stops only the service.
 
 A graceful stop has three steps, so that every request that fails meanwhile is the service's doing and not the
 adapter's:

@@ -1,7 +1,5 @@
 """Writes an adapter's answers and events to the runner, as lines of JSON on stdout.
 
-An *adapter* is the process beside a node of a real service. It performs the operations of clients there.
-
 An answer is a message of Maelstrom's protocol with one more field. `service_ns` is how long the operation waited for
 the service, so that its latency can leave out chaosctl's own work:
 
@@ -47,9 +45,8 @@ class Output:
     def report(self, event: str, term: int | None = None) -> None:
         """Report an event of this node, as the nodes of built-in patterns do.
 
-        The ID, such as "n1/2/5", has the node, its *incarnation* (how often it has restarted) and a serial number. The
-        serial numbers begin anew after a restart, so the incarnation keeps the IDs unique. `term` is for events about
-        leaders.
+        The ID, such as "n1/2/5", has the node, its incarnation and a serial number. The serial numbers begin anew after
+        a restart, so the incarnation keeps the IDs unique. `term` is for events about leaders.
         """
         event_id = f"{self._node}/{self._incarnation}/{next(self._event_numbers)}"
         fields = {} if term is None else {"term": term}

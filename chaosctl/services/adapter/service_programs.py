@@ -1,7 +1,7 @@
 """Runs the programs of one node as children of its adapter, and ties their lives to the adapter's.
 
-The *adapter* is the process that the runner starts for a node of a real service, and the runner watches only that
-process. So the adapter exits when a program ends on its own, and kills all programs when it exits.
+The runner watches only the adapter. So the adapter exits when a program ends on its own, and kills all programs when it
+exits.
 
 The adapter's last line on stderr gives the reason. Its prefix tells the runner what happened:
 

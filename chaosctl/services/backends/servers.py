@@ -3,8 +3,8 @@
 A node process gets their addresses in its `Settings`. The roles see the same interfaces as with embedded storage, so a
 pattern runs unchanged on PostgreSQL, MariaDB or Redis.
 
-An `Incarnation` is one life of a node, from a start to the next crash. Each gets new stores, databases and brokers. The
-*broker role* is the role that keeps its own keys in the message broker, if the pattern has one.
+Each incarnation of a node gets new stores, databases and brokers. The *broker role* is the role that keeps its own keys
+in the message broker, if the pattern has one.
 """
 
 from chaosctl.node.host import Settings

@@ -3,7 +3,7 @@
 Servers under test have no passwords, and any local user can connect to 127.0.0.1. A private network is a namespace that
 only its owner and root can enter.
 
-The proxy is part of the runner, chaosctl's main process, and needs sockets in that network. But the runner cannot go
+The proxy is part of the runner, and needs sockets in that network. But the runner cannot go
 there, because a process of an ordinary user could not leave again. So a child process lives in the network, creates
 sockets, and passes them to the runner. This works because a socket stays in the namespace in which it was created.
 """

@@ -8,8 +8,7 @@ be cleaned up: Linux removes a namespace with its last process and descriptor.
 
 Only a process with a single thread may create or enter a user namespace, so call these functions before threads start.
 
-The *packet switch* (`switch.py`) is the process that forwards packets between the nodes and applies faults to them. The
-end of this module tests whether a machine permits namespaces, and tells the user how to permit them.
+The end of this module tests whether a machine permits namespaces, and tells the user how to permit them.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Labels for HTTP/1.0 and 1.1. A *label* is the name by which a fault can aim at a message.
+"""Labels for HTTP/1.0 and 1.1.
 
 A request's label is its method and its path, with `*` for the parts that vary: `POST /orders/*/pay`. Responses come in
 the order of the requests, and each is named after its request: `answer to POST /orders/*/pay`.

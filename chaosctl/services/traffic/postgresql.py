@@ -8,8 +8,8 @@ A client runs SQL in one of two ways:
 Parse names a *prepared statement*, Bind gives it parameters and names the result a *portal*, and Execute runs a portal.
 CommandComplete has a *tag* such as "UPDATE 3", whose last word is the number of rows.
 
-A *label*, such as `INSERT orders`, is the name by which a fault can aim at a request or its answer. An extended request
-gets its label at the Execute, and not at the Sync after it. The server runs a COMMIT as soon as it reads the Execute,
+An extended request gets its label, such as `INSERT orders`, at the Execute, and not at the Sync after it.
+The server runs a COMMIT as soon as it reads the Execute,
 so a fault at the Sync would come too late.
 
 A Parse has no label of its own. Drivers stop sending it once they have prepared a statement, and the labels must be the

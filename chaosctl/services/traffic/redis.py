@@ -1,7 +1,7 @@
 """Labels for Redis's protocols RESP2 and RESP3: https://redis.io/docs/latest/develop/reference/protocol-spec/.
 
-A *label* is the name by which a fault can aim at a message. A command's label is its verb and its first key, with `*`
-for the parts that vary: `BRPOP jobs` or `SET order:*`. Replies come in the order of the commands, except for *pushes*,
+A command's label is its verb and its first key, with `*` for the parts that vary: `BRPOP jobs` or `SET order:*`.
+Replies come in the order of the commands, except for *pushes*,
 which the server sends unasked to a subscriber.
 
 Everything from MULTI to EXEC is one message, because nothing happens before the EXEC. A script is named after its

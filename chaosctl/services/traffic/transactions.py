@@ -6,8 +6,8 @@
     COMMIT                    COMMIT (INSERT orders)   yes
     DELETE FROM jobs ...      DELETE jobs              yes, because no transaction is open
 
-A *label* is the name by which a fault can aim at a message. The proxy must know it before it forwards the request, so
-it cannot wait for the server to say whether a transaction is open. The tracker predicts that from the statements.
+The proxy must know a label before it forwards the request, so it cannot wait for the server to say whether
+a transaction is open. The tracker predicts that from the statements.
 The prediction can be wrong, for example when the server rolls back after a deadlock. So the parsers correct it with the
 status in the server's answers.
 """

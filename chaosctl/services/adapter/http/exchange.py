@@ -12,8 +12,7 @@
 A failed operation certainly changed nothing, and raises Refused. An *indeterminate* one may have changed something, and
 raises Indeterminate. The difference matters: the checks blame the service if a failed write shows up later.
 
-Before the run, the runner tries the operations without faults. In this *preflight*, errors also say what to correct in
-the experiment file.
+In the preflight, errors also say what to correct in the experiment file.
 """
 
 import json

@@ -1,9 +1,7 @@
 """What the preflight expects to find in an HTTP response.
 
-The *preflight* tries each operation before the run, without faults, to find mistakes in the experiment file. For
-example, it writes 5 and then reads with `Expectation("a number", written=[5], after="write")`. The runner sends this
-along with the operation to the node's *adapter*, the process that makes the HTTP request. Only the adapter sees the
-whole body, so only it can suggest a better JSON path.
+For example, it writes 5 and then reads with `Expectation("a number", written=[5], after="write")`. The runner sends
+this along with the operation. Only the adapter sees the whole body, so only it can suggest a better JSON path.
 """
 
 from typing import Literal

@@ -1,7 +1,7 @@
 """What the adapter of one node must know about the user's HTTP service.
 
-The runner derives these options from `[system.service]` (`instructions.py`), and `HttpService` receives them. Texts are
-still templates, with placeholders such as `{listen:8080}` or `{key}`.
+The runner derives these options from the service's table (`instructions.py`), and `HttpService` receives them.
+Texts are still templates, with placeholders such as `{listen:8080}` or `{key}`.
 """
 
 from chaosctl.services.adapter.http.exchange import RequestTemplate

@@ -1,12 +1,10 @@
-"""The system that `[system.service]` describes in TOML: a program whose operations are HTTP requests.
+"""The system that a service describes in TOML: a program whose operations are HTTP requests.
 
     read = { get = "/kv/{key}", answer = "value" }
 
 With this, a client's read of the key 7 becomes `GET /kv/7`. An `HttpSession` sends it, and an `Exchange` decides what
 the response means: for `{"value": 5}`, the read returns 5. An operation that does not succeed raises Refused if it
 certainly had no effect, and Indeterminate if it may have had one.
-
-The *preflight* is a try of each operation before the run, without faults, to find mistakes in the experiment file.
 """
 
 from collections.abc import Callable
