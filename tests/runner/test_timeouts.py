@@ -80,14 +80,17 @@ def test_a_default_timeout_is_not_saved_but_derived_again():
 
 
 def test_a_fault_that_comes_before_the_first_election_is_named():
-    assert plan_of(on_slow_network("raft")).timeouts.advice == ""
-    assert 'Add 4 s to "duration"' in plan_of(on_slow_network("raft"), overrides=["faults[0].at=1s"]).timeouts.advice
+    assert plan_of(on_slow_network("raft")).subject.timeouts.advice == ""
+    assert (
+        'Add 4 s to "duration"'
+        in plan_of(on_slow_network("raft"), overrides=["faults[0].at=1s"]).subject.timeouts.advice
+    )
 
 
 def test_heartbeats_stay_shorter_than_a_configured_timeout():
     lengths = plan_of(
         on_slow_network("primary-backup"), overrides=["system.options.suspect=250ms"]
-    ).timeouts.seconds_by_option
+    ).subject.timeouts.seconds_by_option
     assert 3 * lengths["heartbeat"] < lengths["suspect"]
 
 
