@@ -203,11 +203,11 @@ def _system_text(run: StoredRun) -> str:
     system = run.experiment.system
     subject = info.pattern or system.subject_text
     options = system.options
-    if system.service is not None and system.service.kind:
+    if (service := system.single_service) and service.kind:
         versions = run.metadata.get("versions")
         version = versions.get("system", "") if isinstance(versions, dict) else ""
         subject = f"{subject} {version}".rstrip()
-        options = system.service.options
+        options = service.options
     return system_text(subject, system.broken, options, len(info.nodes))
 
 

@@ -67,12 +67,18 @@ class StoredSystem(msgspec.Struct):
     options: dict[str, Any] = {}
 
     @property
+    def single_service(self) -> StoredService | None:
+        """The service that is tested alone: that of the short form, or a named server without others."""
+        servers = [service for service in self.services.values() if service.kind]
+        return servers[0] if len(servers) == len(self.services) == 1 else self.service
+
+    @property
     def subject_text(self) -> str:
         """The user's program, in a few words."""
+        if service := self.single_service:
+            return service_text(service.start, service.endpoints, service.kind)
         if self.services:
             return APPLICATION_TEXT
-        if self.service is not None:
-            return service_text(self.service.start, self.service.endpoints, self.service.kind)
         return f"your node {' '.join(self.command)}".strip()
 
 
