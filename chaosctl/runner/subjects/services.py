@@ -42,10 +42,13 @@ class ServicesSubject(Subject):
         self.placement, self.serving_nodes = place_services(experiment)
 
     @cached_property
-    def system_class(self) -> type[System] | None:
-        """The class of the server that is tested, if any. Checking a recorded run must not load it."""
+    def system_class(self) -> type[System]:
+        """The class of the server that is tested. Without one, `System` has what chaosctl assumes of any program.
+
+        It is loaded late, because checking a recorded run must not load a file of the user.
+        """
         server = self.experiment.system.tested_server
-        return load_system(server.kind) if server and server.kind else None
+        return load_system(server.kind) if server and server.kind else System
 
     # Defaults.
 
@@ -61,7 +64,7 @@ class ServicesSubject(Subject):
     # What it needs from the machine.
 
     def node_timeouts(self) -> list[TimeLimit]:
-        return [TimeLimit(self.system_class.failure_timeout_s, "")] if self.system_class else super().node_timeouts()
+        return [TimeLimit(self.system_class.failure_timeout_s, "")]
 
     def why_not_simulated(self, file: Path) -> str:
         if self.experiment.system.has_named_programs:
@@ -99,7 +102,7 @@ class ServicesSubject(Subject):
         if transport_of(self.experiment) == "packets":
             return PacketNetwork(self.nodes, ports, self.experiment.network, seed)
         # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
-        is_private = self.system_class.is_private if self.system_class else bool(system.servers())
+        is_private = self.system_class.is_private and any(service.kind for service in system.services.values())
         return TcpProxy(self.nodes, ports, is_private=is_private)
 
     @contextmanager
@@ -127,7 +130,7 @@ class ServicesSubject(Subject):
     # What it tells the recording.
 
     def leader_events(self) -> tuple[str | None, str | None]:
-        has_leader = self.system_class.has_leader() if self.system_class else self.experiment.system.has_leader_request
+        has_leader = self.system_class.has_leader() or self.experiment.system.has_leader_request
         return LEADER_EVENTS if has_leader else (None, None)
 
     def describe(self, info: RunInfo, workload: Workload) -> RunInfo:
@@ -136,4 +139,5 @@ class ServicesSubject(Subject):
         )
 
     def versions(self) -> dict[str, str]:
-        return {"system": self.system_class.version()} if self.system_class else {}
+        version = self.system_class.version()
+        return {"system": version} if version else {}
