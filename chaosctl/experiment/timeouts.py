@@ -77,14 +77,9 @@ class Timeouts:
         """The options that nodes get: those of the file, and the defaults that have grown."""
         return self._experiment.system.options | self._grown_defaults()
 
-    @property
-    def extra_recovery_s(self) -> float:
-        """How much longer a pattern may need to recover than with its default options on a local network."""
-        if self._pattern is None:
-            return 0.0
-
+    def extra_recovery_s(self, local_recovery_s: float) -> float:
+        """Return how much longer a pattern may need to recover than with its default options on a local network."""
         # If all default timeouts are five times as long, so is the recovery: it takes four local recoveries longer.
-        local_recovery_s = self._pattern.grace
         grown_defaults_s = (self._network_factor - 1) * local_recovery_s
 
         # The file may set options above their defaults. The recovery may have to wait for each of them in turn.

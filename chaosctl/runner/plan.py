@@ -112,7 +112,7 @@ class Plan:
             is_closed_loop=workload.rate is None and not workload.script,
             is_scripted=bool(workload.script),
             is_simulated=is_simulated,
-            extra_recovery_s=subject.timeouts.extra_recovery_s,
+            extra_recovery_s=subject.extra_recovery_s,
             short_timeouts=subject.timeouts.too_short_options,
             timeout_advice=subject.timeouts.advice,
         )

@@ -80,10 +80,12 @@ class ServicesScope(Scope):
             _check_name(self, name, path)
             _check_fits_other_services(self, service, path)
             if service.kind is None:
-                _check_program(self, service, path)
+                _check_program(self, name)
             else:
                 _check_server(self, name, service.kind)
-        _check_client_facing_services(self)
+        if not system.client_facing_services():
+            problem = 'no service has operations. Add one, such as operations.order = { post = "/orders/{id}" }.'
+            self.diagnostics.add(("system", "services"), problem, at_key=True)
         check_service_network(self)
 
     def check_fault(self, fault: FaultTable, path: KeyPath) -> None:
@@ -151,24 +153,6 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
         scope.diagnostics.add((*path, "network"), f'is "{transport}" for another service, and all share one network.')
 
 
-def _check_client_facing_services(scope: Scope) -> None:
-    """Check that clients have a service to talk to, and that it supports their workload."""
-    system = scope.experiment.system
-    if not system.client_facing_services():
-        example = 'operations.order = { post = "/orders/{id}" }'
-        problem = f"no service has operations. Add one, such as {example}."
-        scope.diagnostics.add(("system", "services"), problem, at_key=True)
-    for name in system.client_facing_services():
-        service = system.services[name]
-        path = ("system", "services", name)
-        if any(scope.diagnostics.has_error_at(*path, key) for key in ("kind", "operations")):
-            continue
-        if service.kind:
-            _check_supported_workloads(scope, scope.catalogue.load_system(service.kind), (*path, "kind"))
-        else:
-            _check_workload(scope, service, (*path, "operations"))
-
-
 def _node_count_path(scope: Scope, service_path: KeyPath) -> KeyPath:
     return (*service_path, "replicas") if scope.experiment.system.has_named_services else ("system", "nodes")
 
@@ -205,6 +189,8 @@ def _check_server(scope: Scope, name: str, kind: str) -> None:
     network = server_class.defaults.get("network", service.network)
     if service.network != network and (system.tested_server or not is_one_node):
         diagnostics.add((*path, "network"), f'must be "{network}" for this system.')
+    if system.tested_server:
+        _check_supported_workloads(scope, server_class, (*path, "kind"))
 
 
 def _check_supported_workloads(scope: Scope, server_class: SystemClass, path: KeyPath) -> None:
@@ -229,7 +215,11 @@ MEMBER_PLACEHOLDERS = ("address", "name", "number")
 ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
 
 
-def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+def _check_program(scope: Scope, name: str) -> None:
+    """Check how a program starts and, if clients talk to it, that its operations suit their workload."""
+    system = scope.experiment.system
+    service = system.services[name]
+    path = ("system", "services", name)
     _reject_keys(scope, service, ("options",), path, "needs `kind`, the system that has them.")
     for key in START_KEYS:
         check_placeholders(scope, getattr(service, key), scope.service_placeholders(), (*path, key))
@@ -242,6 +232,9 @@ def _check_program(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
             _require_start(scope, service, path)
         else:
             _check_endpoints(scope, service, service.endpoints, path)
+    has_errors = any(scope.diagnostics.has_error_at(*path, key) for key in ("kind", "operations"))
+    if name in system.client_facing_services() and not has_errors:
+        _check_workload(scope, service, (*path, "operations"))
 
 
 def _check_headers(scope: Scope, service: ServiceTable, path: KeyPath) -> None:

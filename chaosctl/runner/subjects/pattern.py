@@ -56,7 +56,8 @@ class PatternSubject(Subject):
         super().__init__(experiment, pattern)
         self.placement, self.serving_nodes = place_pattern(system, pattern)
 
-        self._recovery_s = pattern.grace + self.timeouts.extra_recovery_s
+        self.extra_recovery_s = self.timeouts.extra_recovery_s(pattern.grace)
+        self._recovery_s = pattern.grace + self.extra_recovery_s
         self.default_workload = next(iter(pattern.workloads), "")
         self.default_grace_s = self._recovery_s or Subject.default_grace_s
         self.default_recovery_timeout_s = RECOVERY_MARGIN * self._recovery_s
@@ -82,7 +83,7 @@ class PatternSubject(Subject):
             # The user's own pattern does not say how long it needs. It may replicate in the background, and then its
             # last writes would look lost without a wait. So we take the longer of the two times that we know.
             settle_s = max(self.pattern.grace, workload.settle)
-        return settle_s + self.timeouts.extra_recovery_s if settle_s else 0.0
+        return settle_s + self.extra_recovery_s if settle_s else 0.0
 
     def _with_own_checks(self, names: list[str]) -> list[str]:
         return [*self.pattern.checks, "durable-answers", "progress", *names]

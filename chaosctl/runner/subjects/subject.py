@@ -39,6 +39,8 @@ class Subject:
     """The workload of a file that names none."""
     default_grace_s = 2.0
     default_recovery_timeout_s = 30.0
+    extra_recovery_s = 0.0
+    """How much longer the recovery may take because of a slow network, slow disks or long timeouts in the file."""
 
     rare_events: tuple[str, ...] = ()
     """Events that some run of a sweep should show, or else it has missed a path of the code."""
