@@ -120,8 +120,9 @@ def test_secrets_reach_the_service_but_not_the_results(tmp_path):
     ],
 )
 def test_literal_passwords_are_hidden_and_restored(service):
-    hidden = dict(service)
-    hide_secrets({"system": {"service": hidden}})
+    services = {"api": dict(service)}
+    hide_secrets({"system": {"services": services}})
+    hidden = services["api"]
     assert "made-up" not in str(hidden)
     assert masking.expand(hidden) == service
 

@@ -4,6 +4,8 @@ These tests only load TOML, and start nothing. Braces, as in `{key}` or `{listen
 placeholders.
 """
 
+import os
+
 import pytest
 
 from chaosctl.experiment.load import load
@@ -148,6 +150,12 @@ def test_a_file_without_faults_gets_those_that_apply(top_level, kinds):
     assert {getattr(fault, "disk", fault.kind) for fault in experiment.faults} == set(kinds.split())
     assert experiment.duration < 30
     assert_survives_a_dump(experiment)
+
+
+def test_the_short_form_keeps_a_password_out_of_the_saved_file(monkeypatch):
+    monkeypatch.setattr("os.environ", dict(os.environ))  # Loading moves the password there.
+    text = service_file(start='"./kvd", "--password=made-up", "{listen:8080}"')
+    assert "made-up" not in dump(load(text, catalogue()))
 
 
 def test_an_empty_list_of_faults_stays_empty():
