@@ -2,6 +2,9 @@
 
 `--json` prints one object per line, as specified in docs/commands.schema.json. The report of a run has its own schema,
 docs/report.schema.json.
+
+In GitHub Actions, an *annotation* is a line of output such as `::error file=raft.toml,line=3::...`, which GitHub shows
+at that line of the file. The *job summary* is Markdown that GitHub shows on the page of the workflow run.
 """
 
 import shutil
@@ -66,10 +69,7 @@ def write_page(path: Path, text: str) -> None:
     sys.stderr.write(f"{path}\n")
 
 
-# Output for GitHub Actions: annotations and the job summary.
-#
-# An annotation is a line of output such as `::error file=raft.toml,line=3::...`, which GitHub shows at that line of the
-# file. The job summary is Markdown that GitHub shows on the page of the workflow run.
+# GitHub Actions.
 
 
 def in_github() -> bool:

@@ -2,8 +2,7 @@
 
 - A reply goes to the `Role.rpc` call that waits for it.
 - Any other message goes to the `on_<type>` handler of a role, which runs in a worker task.
-- The runner sends control messages to inject faults. The node itself
-  handles those.
+- The runner sends control messages to inject faults. The node itself handles those.
 
 For speed, the dispatcher first decodes a line as one of the types that have a handler. Most replies to RPCs have no
 handler, so that attempt fails for them, as it does for invalid lines. `_receive_undecoded` then tells these cases
@@ -11,6 +10,15 @@ apart.
 
 A request without a handler gets Maelstrom's error 10 (not supported), and one with invalid fields gets error 12
 (malformed). A reply that has neither a waiting RPC nor a handler is counted and dropped.
+
+A handler is an async method that is named after the type of its one argument:
+
+    async def on_prepare(self, prepare: Prepare) -> None: ...
+
+The roles of a node share one address, so only the type of a message decides which role gets it. That is why no two
+roles may handle the same type.
+
+Validation calls `handler_table` too, and so reports a malformed handler before the run.
 """
 
 from __future__ import annotations
@@ -40,6 +48,15 @@ from chaosctl.support.errors import BadInput
 
 ControlHandlers = Mapping[type[Message], Callable[[Any], None]]
 """Handlers of the messages that only the runner may send, by message class."""
+
+SPECIAL_HANDLERS = frozenset({"on_operator", "on_error"})
+"""Methods that start with `on_`, but that the node calls by other rules.
+
+`on_operator` takes a command and its arguments instead of a message. `on_error` may exist in several roles.
+"""
+
+RESERVED_MESSAGES = (Init, InitOk, Error, *CONTROL_MESSAGES)
+"""Messages that the node itself understands."""
 
 
 class Dispatcher:
@@ -169,27 +186,7 @@ class Dispatcher:
             self._transmit(self._encoder.encode_reply(src, error, msg_id))
 
 
-# Finds the message handlers of roles by their names and annotations, and rejects malformed ones.
-#
-# A handler is an async method that is named after the type of its one argument:
-#
-#     async def on_prepare(self, prepare: Prepare) -> None: ...
-#
-# The roles of a node share one address, so only the type of a message decides which role gets it. That is why no two
-# roles may handle the same type.
-#
-# The validation of an experiment uses this module to report a mistake before the run. Each node uses it to build the
-# table by which it dispatches messages.
-
-
-SPECIAL_HANDLERS = frozenset({"on_operator", "on_error"})
-"""Methods that start with `on_`, but that the node calls by other rules.
-
-`on_operator` takes a command and its arguments instead of a message. `on_error` may exist in several roles.
-"""
-
-RESERVED_MESSAGES = (Init, InitOk, Error, *CONTROL_MESSAGES)
-"""Messages that the node itself understands."""
+# Finding the handlers.
 
 
 class HandlerMethod(NamedTuple):

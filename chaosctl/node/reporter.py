@@ -28,6 +28,9 @@ from chaosctl.node.wire import MessageEncoder
 MIN_DROPS_TO_REPORT = 1_000
 """Faults cause a few dropped messages. This many for the same reason are reported as a problem."""
 
+EVENT_PREFIX = "/event/"
+"""Prefix of durable events in the store. It cannot clash with a role's keys, which start with the role's name."""
+
 
 class HeldEvent(NamedTuple):
     """A durable event that waits for a write on a server."""
@@ -142,15 +145,6 @@ class EventReporter:
         self.report({"type": "synced", "writes": write_count, "duration_ns": duration_ns, "late_ns": late_ns})
 
 
-EVENT_PREFIX = "/event/"
-"""Prefix of durable events in the store. It cannot clash with a role's keys, which start with the role's name."""
-
-
-def event_key(incarnation: int, event_number: int) -> str:
-    """Return the store key of an event. It is padded with zeros, so that the keys sort in the order of the events."""
-    return f"{EVENT_PREFIX}{incarnation:06}/{event_number:09}"
-
-
 class Outbox:
     """Gets durable events to the runner exactly if their writes are on disk. `transmit` writes a line of output.
 
@@ -191,3 +185,8 @@ class Outbox:
     def _send(self, key: str, line: bytes) -> None:
         self._transmit(line)
         self._sent_keys.append(key)
+
+
+def event_key(incarnation: int, event_number: int) -> str:
+    """Return the store key of an event. It is padded with zeros, so that the keys sort in the order of the events."""
+    return f"{EVENT_PREFIX}{incarnation:06}/{event_number:09}"

@@ -19,6 +19,10 @@ from chaosctl.support.text import plural, printable
 
 MAX_LISTED_FAULTS = 3
 
+MAX_NAMES = 5
+"""A sentence counts the nodes if there are more than this."""
+
+
 DATA_LOSS_BY_DISK_MODE = {
     "wipe": "all data",
     "lose-tail": "the last synced writes",
@@ -26,6 +30,14 @@ DATA_LOSS_BY_DISK_MODE = {
 }
 
 DISK_FAULT_PHRASES = {"slow": "is slow", "full": "is full", "fsync-error": "fails to sync"}
+
+PARTITION_SHAPES = {
+    "star": "leaves {} as the only connection between the other nodes",
+    "bridge": "splits the nodes into two halves, and only {} reaches both",
+    "chain": "leaves only a chain of connections, with {} at one end",
+    "ring": "leaves each node connected to a different majority",
+}
+"""What a partition of each named shape does. `{}` is the node at its centre."""
 
 
 def describe_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None = None) -> str:
@@ -58,6 +70,14 @@ def name_and_kind(row: FaultRow) -> str:
 def affected_nodes(row: FaultRow) -> str:
     """Return the sides of a partition, "n1 | n2,n3", or else the targets."""
     return " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
+
+
+def name_nodes(nodes: Sequence[str], leader: str | None = None) -> str:
+    """Return nodes as a sentence names them: "n2 (leader)", "n1 and n2", "n1, n2, n3", "7 nodes"."""
+    if len(nodes) > MAX_NAMES:
+        return f"{len(nodes)} nodes"
+    names = [f"{node} (leader)" if node == leader else node for node in nodes]
+    return printable(" and ".join(names) if len(names) == 2 else ", ".join(names))
 
 
 def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
@@ -142,16 +162,17 @@ def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
     return f" from {start} to {end}"
 
 
-# Say in English what a fault does to the traffic on links: a delay, loss, duplication, reordering, limit or reset.
-#
-#     30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
-#     _messages_phrase               link_phrase              _effect_phrase
-#
-# The words come from the settings of the fault in the experiment file, which `FaultRow.details` records.
+# Faults on links: delay, loss, duplication, reordering, limit and reset.
 
 
 def describe_link_fault(row: FaultRow, all_nodes: Sequence[str], leader: str | None) -> str:
-    """Return a clause that says which messages a fault affects, and how."""
+    """Return a clause that says which messages a fault affects, and how.
+
+    It has three parts:
+
+        30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
+        _messages_phrase               link_phrase              _effect_phrase
+    """
     are = "is" if message_limit(row) == 1 else "are"
     return f"{_messages_phrase(row)}{link_phrase(row, all_nodes, leader)} {are} {_effect_phrase(row)}"
 
@@ -244,23 +265,15 @@ def _name_endpoint(endpoint: object, all_nodes: Sequence[str]) -> str:
     return printable(str(endpoint) if endpoint in all_nodes else f"{endpoint} nodes")
 
 
-# Say in English what a partition does, such as "isolates n2" or "separates n1, n2 from n3, n4".
-#
-# The row of a partition may have a named shape, groups of nodes, or only the blocked links (`cuts`). We describe the
-# first of these that it has. If the links are exactly those between two groups, we describe those groups.
-
-
-PARTITION_SHAPES = {
-    "star": "leaves {} as the only connection between the other nodes",
-    "bridge": "splits the nodes into two halves, and only {} reaches both",
-    "chain": "leaves only a chain of connections, with {} at one end",
-    "ring": "leaves each node connected to a different majority",
-}
-"""What a partition of each named shape does. `{}` is the node at its centre."""
+# Partitions.
 
 
 def describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | None, *, subject: str) -> str:
-    """Return a clause such as "partition isolates n2". `subject` is what the clause calls the partition."""
+    """Return a clause such as "partition isolates n2". `subject` is what the clause calls the partition.
+
+    The row of a partition may have a named shape, groups of nodes, or only the blocked links (`cuts`). We describe the
+    first of these that it has. If the links are exactly those between two groups, we describe those groups.
+    """
     shape = str(row.details.get("shape", ""))
     if shape in PARTITION_SHAPES:
         centre = name_nodes(row.targets[:1])
@@ -325,18 +338,3 @@ def _in_node_order(unsorted: Iterable[str], all_nodes: Sequence[str]) -> list[st
     """Sort names in the order of `all_nodes`, with other names last."""
     positions = {node: position for position, node in enumerate(all_nodes)}
     return sorted(unsorted, key=lambda name: (positions.get(name, len(positions)), name))
-
-
-# Name nodes in a sentence. A long list is only counted, and the leader is marked.
-
-
-MAX_NAMES = 5
-"""A sentence counts the nodes if there are more than this."""
-
-
-def name_nodes(nodes: Sequence[str], leader: str | None = None) -> str:
-    """Return nodes as a sentence names them: "n2 (leader)", "n1 and n2", "n1, n2, n3", "7 nodes"."""
-    if len(nodes) > MAX_NAMES:
-        return f"{len(nodes)} nodes"
-    names = [f"{node} (leader)" if node == leader else node for node in nodes]
-    return printable(" and ".join(names) if len(names) == 2 else ", ".join(names))

@@ -16,6 +16,12 @@ and `untested` if the recording cannot decide. The functions here refer to the e
 
     load and faults  |  grace period: the system recovers  |  settle: writes spread  |  final reads
                                                       `info.end_ns`
+
+The final reads of a set or a counter must show all acknowledged updates. A node that answers no final read is *unread*.
+It may be down and have the only copy of an update that it acknowledged, so the checks do not require that update on
+other nodes.
+
+An *imported* history was recorded by another tool, such as Jepsen. It may neither list its nodes nor mark final reads.
 """
 
 from typing import ClassVar, Protocol
@@ -36,6 +42,8 @@ KEEP_DISK_ADVICE = 'Remove "disk" from the crash fault.'
 
 REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver".'
 """The advice for dead letters: messages whose delivery was given up. A longer run does not deliver them."""
+
+WHY_NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
 
 
 class Check(Protocol):
@@ -97,16 +105,7 @@ def hosts_of(recording: Recording, role: str) -> tuple[str, ...]:
     return recording.info.placement.get(role, recording.info.nodes)
 
 
-# Finds the final reads of a set or a counter, for the checks in `sets` and `counters`.
-#
-# Final reads must show all acknowledged updates. A node that answers no final read is *unread*. It may be down and have
-# the only copy of an update that it acknowledged, so the checks do not require that update on other nodes.
-#
-# An *imported* history was recorded by another tool, such as Jepsen. It may neither list its nodes nor mark final
-# reads.
-
-
-WHY_NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
+# The final reads of a set or a counter.
 
 
 def final_reads_of(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:

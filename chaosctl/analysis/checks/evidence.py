@@ -1,4 +1,4 @@
-"""Builds the evidence with which a check explains a failure, and formats the times and values in it.
+"""Builds the evidence with which a check explains a failure, and words the times, values and operations in it.
 
 Each piece of `Evidence` is one line of a report, with references to the rows of the recording that support it:
 
@@ -27,6 +27,9 @@ MAX_EXAMPLES = 3
 
 MAX_VALUE_CHARS = 60
 """Longer values are shortened."""
+
+OPERATIONS_WITH_RESULT = frozenset().union(*(model.result_operations for model in MODELS.values()))
+"""Operations whose result is always shown, even if it is null."""
 
 
 # Evidence.
@@ -111,18 +114,7 @@ def changes_text(changes: Iterable[tuple[str, int]]) -> str:
     return ", ".join(f"{account} {change:+}" for account, change in changes)
 
 
-# Describes the operations of clients in words, for the reasons and the evidence of the consistency checks.
-#
-# Clients have names such as c5, and nodes such as n5. For example:
-#
-#     c5 wrote 42 to key 1 through n5
-#     c2 replaced 42 with 7 in key 1 through n3, no answer
-#     c1 read 7 from key 1 through n2
-#     c4 completed dequeue through n1: "a"
-
-
-OPERATIONS_WITH_RESULT = frozenset().union(*(model.result_operations for model in MODELS.values()))
-"""Operations whose result is always shown, even if it is null."""
+# The operations of clients, in words.
 
 
 def caller_name(call: Call) -> str:
@@ -135,6 +127,13 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
 
     The call must not have failed: such a call had no effect, and the consistency checks leave it out of every order.
     Pass `key` if the values are `[key, value]`. `mark_unanswered` adds ", no answer" to an unanswered write.
+
+    Clients have names such as c5, and nodes such as n5. For example:
+
+        c5 wrote 42 to key 1 through n5
+        c2 replaced 42 with 7 in key 1 through n3, no answer
+        c1 read 7 from key 1 through n2
+        c4 completed dequeue through n1: "a"
     """
     f = call.invoked.f
     argument = _without_key(call.invoked.value, key)

@@ -8,6 +8,9 @@ balances plus its commits must equal its final audit. If a0 opens with 100 and i
 audit must show 75.
 
 A `gid` is the global ID of a transaction, and a *branch* is one node's part of it (see `transactions.py`).
+
+A *stock* is a node that holds units of items. It reports how many are left when it starts and after each sale. A
+customer's read is current if the stock had that level at some moment of the read, and otherwise stale.
 """
 
 from bisect import bisect_left, bisect_right
@@ -218,10 +221,7 @@ def _replay(recording: Recording, audit: Audit) -> Replay:
     return Replay(audit=audit, commits=commits, included=included, expected=expected, is_certain=is_certain)
 
 
-# The true stock levels of a shop over time, to compare with the levels that customers saw.
-#
-# A *stock* is a node that holds units of items. It reports how many are left when it starts and after each sale. A
-# customer's read is current if the stock had that level at some moment of the read, and otherwise stale.
+# The true stock levels of a shop, to compare with those that customers saw.
 
 
 class StockLevel(NamedTuple):

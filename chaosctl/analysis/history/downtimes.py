@@ -7,6 +7,13 @@ nodes, records three events that make one `Downtime`:
     Downtime   died_ns ──────────── started_ns ─ ready_ns
 
 A step that never came, as when a node is not restarted, has the time END_OF_TIME.
+
+A *monitor* is a node that runs a failure detector. It *suspects* a node that seems to have crashed, and otherwise
+*trusts* it. A `Watch` has these spans for one pair of nodes, sorted and disjoint:
+
+    watched node   running ──────┤ down ─────────┤ starting ┤ running ──────
+    monitor              ├───┤        ├─────────────────────────┤
+                         a mistake    suspecting, rightly at first
 """
 
 from collections import defaultdict
@@ -68,6 +75,21 @@ def nodes_with_disk_loss(recording: Recording) -> set[str]:
     return {start.node for start in events_of(recording, Started) if start.wiped or start.lost_syncs}
 
 
+def own_exits(recording: Recording) -> list[Exited]:
+    """Return the exits that no crash caused: a node gave up after a disk error, or has a bug."""
+    crashes = defaultdict(list)
+    for fault in Phases.of(recording).faults:
+        for node in fault.row.targets if fault.row.kind == "crash" else ():
+            crashes[node].append(fault)
+    killed = {(event.node, event.incarnation) for event in events_of(recording, Killed)}
+    return [
+        event
+        for event in events_of(recording, Exited)
+        if (event.node, event.incarnation) not in killed
+        and not any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
+    ]
+
+
 def _apply_event(event: RunnerEvent, downtimes: list[Downtime]) -> None:
     """Advance the last of a node's downtimes, or begin a new one."""
     latest = downtimes[-1] if downtimes else _READY_FROM_THE_START
@@ -88,14 +110,7 @@ def _apply_event(event: RunnerEvent, downtimes: list[Downtime]) -> None:
             downtimes.append(Downtime(died_ns=event.time))
 
 
-# When failure detectors suspected the nodes that they watch, and when those nodes were really down.
-#
-# A *monitor* is a node that runs a failure detector. It *suspects* a node that seems to have crashed, and otherwise
-# *trusts* it. All lists of spans here are sorted and disjoint. A `Watch` has them for one pair of nodes:
-#
-#     watched node   running ──────┤ down ─────────┤ starting ┤ running ──────
-#     monitor              ├───┤        ├─────────────────────────┤
-#                          a mistake    suspecting, rightly at first
+# What failure detectors suspected.
 
 
 class Watch(msgspec.Struct, frozen=True):
@@ -170,18 +185,3 @@ def _downtime_spans(recording: Recording, node: str) -> list[Span]:
     """Return the spans in which a node had no process, within the run."""
     spans = [(downtime.died_ns, downtime.started_ns) for downtime in downtimes_of(recording).get(node, [])]
     return intersect_spans(spans, [(0, recording.info.end_ns)])
-
-
-def own_exits(recording: Recording) -> list[Exited]:
-    """Return the exits that no crash caused: a node gave up after a disk error, or has a bug."""
-    crashes = defaultdict(list)
-    for fault in Phases.of(recording).faults:
-        for node in fault.row.targets if fault.row.kind == "crash" else ():
-            crashes[node].append(fault)
-    killed = {(event.node, event.incarnation) for event in events_of(recording, Killed)}
-    return [
-        event
-        for event in events_of(recording, Exited)
-        if (event.node, event.incarnation) not in killed
-        and not any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
-    ]

@@ -3,6 +3,8 @@
 A history of `enqueue` and `dequeue` is a "queue". But the names of operations are not always enough: "list-append" and
 "rw-register" both have only `txn`. So each entry of DATA_TYPES, at the end of this file, also tests the values.
 
+A lock needs one more step before its check: `with_owners` brings its values into one form.
+
 Messages for the user say "model" for a data type, as the option does.
 """
 
@@ -15,7 +17,7 @@ import msgspec
 from msgspec import structs
 
 from chaosctl.analysis.checks import QUEUE_CHECKS, SESSION_CHECKS
-from chaosctl.analysis.checks.consistency.objects import fits_model
+from chaosctl.analysis.checks.consistency.model_choice import fits_model
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.levels import LEVELS
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
@@ -83,6 +85,11 @@ KAFKA_SIGNATURES = {
     "list_committed_offsets": Signature(list[str], dict[str, int]),
 }
 """The operations on a Kafka-style log."""
+
+# Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests.
+OWNER_FIELDS = ("owner", "client")
+
+TOKEN_FIELDS = ("token", "fence")
 
 
 CallsPredicate = Callable[[list[Call]], bool]
@@ -162,21 +169,7 @@ def _why_none_fits(operations: set[str]) -> str:
     return f"no model has the operations {operations_text}. Nearest: {nearest}. Rename the operations in the file."
 
 
-# Prepares an imported history of a lock for the `linearizable` check, by finding each operation's owner and token.
-#
-# A *fencing token* is a number that the lock hands out with each acquire, and that must grow from one holder to the
-# next.
-#
-# The model `OwnerAwareMutex` expects every value as [owner, fencing token]. Histories name these in different ways: in
-# the request or only in the answer, and under different field names. Here one client process sends both operations:
-#
-#     acquire    request null    answer {"client": "a", "fence": 7}    becomes ["a", 7]
-#     release    request null    answer null                           becomes ["a", null]
-
-
-# Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests.
-OWNER_FIELDS = ("owner", "client")
-TOKEN_FIELDS = ("token", "fence")
+# The owners and tokens of a lock.
 
 
 def has_named_owners(calls: list[Call]) -> bool:
@@ -189,6 +182,16 @@ def with_owners(recording: Recording) -> Recording:
 
     A call that names no owner gets the last one that its process names. If no call of the whole history names an
     owner, each process is its own owner. What remains unknown is None.
+
+    A *fencing token* is a number that the lock hands out with each acquire, and that must grow from one holder to the
+    next.
+
+    The model `OwnerAwareMutex` expects every value as [owner, fencing token]. Histories name these in different ways:
+    in the request or only in the answer, and under different field names. Here one client process sends both
+    operations:
+
+        acquire    request null    answer {"client": "a", "fence": 7}    becomes ["a", 7]
+        release    request null    answer null                           becomes ["a", null]
     """
     calls = calls_of(recording)
     named_calls = [call for call in calls if _first_field(call, OWNER_FIELDS) is not None]

@@ -6,6 +6,13 @@ symbols become strings. Tags and the namespace of `#:op{:type :ok}` are dropped.
     {:type :ok, :value [1 nil]}   becomes   {"type": "ok", "value": [1, None]}
 
 It is a recursive-descent parser. Its functions share one iterator of tokens, and each consumes what it parses.
+
+`entries_by_line` is a fast path for text with one value per line, as Jepsen writes its histories. One regular
+expression splits the text into pieces, a table translates each distinct piece to JSON, and msgspec parses the result.
+So no Python code runs per value. A line that does not become valid JSON goes to the parser.
+
+    EDN     {:f     :cas    , :value     [   1       nil    ]   }
+    JSON    {"f":   "cas"   ,"value":    [   1   ,   null   ]   }
 """
 
 import math
@@ -18,6 +25,10 @@ import msgspec
 
 MAX_DEPTH = 100
 """Limit on nested collections, so that hostile input cannot exhaust the stack."""
+
+LINES_PER_BATCH = 1000
+"""Bounds memory: the pieces take about ten times the space of the text."""
+
 
 TOKEN = re.compile(
     r"""[\s,]+ | ;[^\n]*                                 # Whitespace, which includes commas, or a comment.
@@ -59,6 +70,10 @@ class ParsedValue(NamedTuple):
     value: Any
 
 
+NumberedEntry = tuple[int, Any]
+"""A line number, and the value that starts on that line."""
+
+
 def read_all(text: str) -> Iterator[ParsedValue]:
     """Yield each top-level value. Raises EdnError."""
     tokens = _tokenize(text)
@@ -85,6 +100,27 @@ def read_entries(text: str) -> Iterator[ParsedValue]:
         yield ParsedValue(token.position, _parse_value(token, tokens, depth=0))
 
 
+def entries_by_line(lines: Sequence[str]) -> list[NumberedEntry] | None:
+    """Return the number and value of each line, or None unless every line holds exactly one value."""
+    numbers = []
+    texts = []
+    for number, line in enumerate(lines, 1):
+        text = line.strip(" ,\r")
+        if text and not line.startswith(";"):  # Skip empty lines and comments.
+            numbers.append(number)
+            texts.append(text)
+
+    # The JSON of each piece seen so far. A lone quote is a piece only if it starts a string that never ends.
+    translations = {'"': INVALID_JSON}
+    values = []
+    for start in range(0, len(texts), LINES_PER_BATCH):
+        batch = _parse_batch(texts[start : start + LINES_PER_BATCH], translations)
+        if batch is None:
+            return None
+        values += batch
+    return list(zip(numbers, values, strict=True))
+
+
 def parse_atom(text: str) -> Any:
     """Parse a keyword, symbol, number, nil, true or false."""
     if text.startswith(":"):
@@ -96,6 +132,9 @@ def parse_atom(text: str) -> Any:
     if FLOAT.fullmatch(text):
         return float(text.removesuffix("M"))
     return text
+
+
+# The parser.
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,41 +240,7 @@ def _unescape(escape: re.Match[str], token: _Token) -> str:
     return ESCAPES[name]
 
 
-# A fast path for EDN (Clojure's data notation) with one value per line, as Jepsen writes its histories.
-#
-# One regular expression splits the text into pieces, a table translates each distinct piece to JSON, and msgspec parses
-# the result. So no Python code runs per value. A line that does not become valid JSON goes to the parser in `edn`.
-#
-#     EDN     {:f     :cas    , :value     [   1       nil    ]   }
-#     JSON    {"f":   "cas"   ,"value":    [   1   ,   null   ]   }
-
-
-LINES_PER_BATCH = 1000
-"""Bounds memory: the pieces take about ten times the space of the text."""
-
-NumberedEntry = tuple[int, Any]
-"""A line number, and the value that starts on that line."""
-
-
-def entries_by_line(lines: Sequence[str]) -> list[NumberedEntry] | None:
-    """Return the number and value of each line, or None unless every line holds exactly one value."""
-    numbers = []
-    texts = []
-    for number, line in enumerate(lines, 1):
-        text = line.strip(" ,\r")
-        if text and not line.startswith(";"):  # Skip empty lines and comments.
-            numbers.append(number)
-            texts.append(text)
-
-    # The JSON of each piece seen so far. A lone quote is a piece only if it starts a string that never ends.
-    translations = {'"': INVALID_JSON}
-    values = []
-    for start in range(0, len(texts), LINES_PER_BATCH):
-        batch = _parse_batch(texts[start : start + LINES_PER_BATCH], translations)
-        if batch is None:
-            return None
-        values += batch
-    return list(zip(numbers, values, strict=True))
+# The fast path.
 
 
 def _parse_batch(lines: Sequence[str], translations: dict[str, str]) -> list[Any] | None:

@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, fits_model, has_keys, values_name_mutexes
+from chaosctl.analysis.checks.consistency.model_choice import fits_model
+from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, has_keys, values_name_mutexes
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
@@ -27,6 +28,9 @@ from chaosctl.analysis.importing.formats import ImportedHistory
 from chaosctl.support.errors import BadInput
 
 MAX_LISTED_KEYS = 3
+
+DEFAULT_KEY = "the register"
+"""The key of the only register in a history without keys."""
 
 
 @dataclass(frozen=True)
@@ -226,62 +230,18 @@ def _is_valid_initial(data_type: str, model: Model | None, value: object) -> boo
     return model is None or isinstance(model, MultiRegister) or model.accepts("read", value)
 
 
-# Reads of null.
-
-
-def _without_nulls(recording: Recording) -> Recording:
-    """Return the recording without the claims that reads of null make, as Jepsen's checker Knossos does.
-
-    A plain read of null gets the type "info", which means that its outcome is unknown. A transaction has other parts
-    that still count. So we remove only its reads of null, from both its invocation and its completion.
-    """
-    replacements: dict[int, Operation] = {}
-    for invoked, completed, _ in calls_of(recording):
-        if completed is None or completed.type != "ok":
-            continue
-        if _is_null_read(completed):
-            replacements[completed.index] = msgspec.structs.replace(completed, type="info")
-        elif completed.f == "txn" and isinstance(completed.value, list):
-            kept_indexes = [index for index, part in enumerate(completed.value) if not _is_null_micro_read(part)]
-            for row in (invoked, completed):
-                replacements[row.index] = msgspec.structs.replace(
-                    row, value=[row.value[index] for index in kept_indexes]
-                )
-    return replace(recording, operations=[replacements.get(row.index, row) for row in recording.operations])
-
-
-def _is_null_read(row: Operation) -> bool:
-    """Return whether a client read null, bare or as [key, null]."""
-    if row.type != "ok" or row.f not in ("read", "get"):
-        return False
-    is_pair = isinstance(row.value, list) and len(row.value) == 2
-    value = row.value[1] if is_pair else row.value
-    return value is None
-
-
-def _is_null_micro_read(part: Sequence[object]) -> bool:
-    """Return whether a part of a transaction, [operation, key, value], read null."""
-    return part[0] in READS and part[2] is None
-
-
-# Infers the initial values of a database that was filled before the test, from a history that another tool recorded.
-#
-# A value that was read but never written is normally a violation. It counts as initial only if it is the key's only
-# such value, and all of its reads began before the first write of the key was acknowledged.
-#
-#     read 7, write 1, read 1    the initial value is 7
-#     write 1, read 7            no initial value: the read of 7 remains a violation
-
-
-DEFAULT_KEY = "the register"
-"""The key of the only register in a history without keys."""
-
-
 def infer_initial_values(calls: list[Call], *, keyed: bool = False) -> dict[str, Any]:
     """Return the initial values that the reads reveal, by `str(key)`.
 
     The calls are transactions, or reads, writes and compare-and-sets of registers. With `keyed`, there are several
     registers, and the value of each such call is `[key, value]`.
+
+    The database may have been filled before the test. A value that was read but never written is normally a violation.
+    It counts as initial only if it is the key's only such value, and all of its reads began before the first write of
+    the key was acknowledged.
+
+        read 7, write 1, read 1    the initial value is 7
+        write 1, read 7            no initial value: the read of 7 remains a violation
     """
     histories: dict[str, _KeyHistory] = defaultdict(_KeyHistory)
     for call in calls:
@@ -349,3 +309,41 @@ def _initial_value(history: _KeyHistory) -> object:
         return None
     value = unexplained[-1].value
     return None if isinstance(value, list) else value
+
+
+# Reads of null.
+
+
+def _without_nulls(recording: Recording) -> Recording:
+    """Return the recording without the claims that reads of null make, as Jepsen's checker Knossos does.
+
+    A plain read of null gets the type "info", which means that its outcome is unknown. A transaction has other parts
+    that still count. So we remove only its reads of null, from both its invocation and its completion.
+    """
+    replacements: dict[int, Operation] = {}
+    for invoked, completed, _ in calls_of(recording):
+        if completed is None or completed.type != "ok":
+            continue
+        if _is_null_read(completed):
+            replacements[completed.index] = msgspec.structs.replace(completed, type="info")
+        elif completed.f == "txn" and isinstance(completed.value, list):
+            kept_indexes = [index for index, part in enumerate(completed.value) if not _is_null_micro_read(part)]
+            for row in (invoked, completed):
+                replacements[row.index] = msgspec.structs.replace(
+                    row, value=[row.value[index] for index in kept_indexes]
+                )
+    return replace(recording, operations=[replacements.get(row.index, row) for row in recording.operations])
+
+
+def _is_null_read(row: Operation) -> bool:
+    """Return whether a client read null, bare or as [key, null]."""
+    if row.type != "ok" or row.f not in ("read", "get"):
+        return False
+    is_pair = isinstance(row.value, list) and len(row.value) == 2
+    value = row.value[1] if is_pair else row.value
+    return value is None
+
+
+def _is_null_micro_read(part: Sequence[object]) -> bool:
+    """Return whether a part of a transaction, [operation, key, value], read null."""
+    return part[0] in READS and part[2] is None

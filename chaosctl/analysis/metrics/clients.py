@@ -5,6 +5,10 @@
 
 An operation is *due* when the workload's schedule says to send it. Its latency counts from then, even if its client was
 still busy. Except for counts, the phase `all` ends with the experiment's `duration`, before the grace period.
+
+For the charts and timelines of reports, the run is divided into equal windows. Each shows which share of the operations
+that clients wanted to send in it got an answer in time. The samples are those of the metric `availability`, so a chart
+agrees with that number.
 """
 
 from array import array
@@ -21,6 +25,9 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.metrics.demand import Demand, Result, Sample, Slice, demand_of, slices_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+MIN_CHART_OPERATIONS = 10
+"""A chart over time of fewer operations would be almost empty, and reports leave it out."""
 
 
 class Availability:
@@ -188,15 +195,7 @@ def _latencies_by_slice(recording: Recording) -> dict[Slice, _Latencies]:
     return {selection: _Latencies.of(samples) for selection, samples in demand_of(recording).by_slice.items()}
 
 
-# Availability over time, for the charts and timelines of reports.
-#
-# The run is divided into equal windows. Each shows which share of the operations that clients wanted to send in it got
-# an answer in time. The samples are those of the metric `availability` (`demand.py`), so a chart agrees with that
-# number.
-
-
-MIN_CHART_OPERATIONS = 10
-"""A chart over time of fewer operations would be almost empty, and reports leave it out."""
+# Availability over time.
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,13 @@ In two-phase commit, a participant that has *prepared* its part must wait for th
     |---------- in-doubt-time ----------|
 
 Events name a transaction by `gid`, its global ID. `transfers.py` measures what readers saw of unfinished transactions.
+
+Outboxes and brokers deliver at least once. A sender that gets no acknowledgement *redelivers* its message. If the first
+copy had arrived, the consumer must *absorb* the second: recognise it and do nothing. A message that the sender gives up
+on becomes a *dead letter*.
+
+Each of these counts comes with its `samples`: the number of messages or steps to which it could have happened. A run
+without any has no value, rather than a count of 0.
 """
 
 from collections import Counter, defaultdict
@@ -84,10 +91,6 @@ class InDoubtTime:
         return values
 
 
-def _total_seconds(intervals: list[Interval]) -> float:
-    return sum(interval.end_ns - interval.start_ns for interval in intervals) / NS_PER_S
-
-
 class AbortRate:
     """Share of decided transactions that were aborted, by cause.
 
@@ -127,45 +130,6 @@ class AbortRate:
                 extra = {"type": cause, "transactions": aborts[cause]}
                 values.append(MeasuredValue(aborts[cause] / total, samples=total, phase=phase, extra=extra))
         return values
-
-
-class _Decision(NamedTuple):
-    time_ns: int
-    abort_cause: str | None
-    """None for a commit."""
-
-
-def _first_decisions(observed: Observed) -> list[_Decision]:
-    """Return one decision for each transaction: the first that its coordinator made.
-
-    If the coordinator made none, we take the one that an operator forced (heuristic) or that a node presumed.
-    """
-    decisions: dict[str, _Decision] = {}
-    recording = observed.recording
-    by_precedence = (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed))
-    for event in by_precedence:
-        if event.gid in decisions:
-            continue
-        if event.decision == "abort":
-            decisions[event.gid] = _Decision(event.time, abort_cause=event.cause or UNKNOWN_CAUSE)
-        else:
-            decisions[event.gid] = _Decision(event.time, abort_cause=None)
-
-    # With an outbox, the sender commits first and the receiver may refuse later. That transfer counts as aborted.
-    for refusal in events_of(recording, StepRefused):
-        decision = decisions.get(refusal.gid)
-        if decision is not None and decision.abort_cause is None:
-            decisions[refusal.gid] = decision._replace(abort_cause=refusal.cause or UNKNOWN_CAUSE)
-    return list(decisions.values())
-
-
-# The price of at-least-once delivery in outboxes and brokers: redeliveries, duplicates and dead letters.
-#
-# A sender that gets no acknowledgement *redelivers* its message. If the first copy had arrived, the consumer must
-# *absorb* the second: recognise it and do nothing. A message that the sender gives up on becomes a *dead letter*.
-#
-# Each count comes with its `samples`: the number of messages or steps to which it could have happened. A run without
-# any has no value, rather than a count of 0.
 
 
 class Redeliveries:
@@ -218,3 +182,37 @@ class DeadLetters:
         dead_at_end = dead_letters(observed.recording)
         ever_dead = {event.message for event in events_of(observed.recording, DeadLettered, Parked)}
         return [MeasuredValue(len(dead_at_end), samples=len(stored_messages), extra={"ever": len(ever_dead)})]
+
+
+def _total_seconds(intervals: list[Interval]) -> float:
+    return sum(interval.end_ns - interval.start_ns for interval in intervals) / NS_PER_S
+
+
+class _Decision(NamedTuple):
+    time_ns: int
+    abort_cause: str | None
+    """None for a commit."""
+
+
+def _first_decisions(observed: Observed) -> list[_Decision]:
+    """Return one decision for each transaction: the first that its coordinator made.
+
+    If the coordinator made none, we take the one that an operator forced (heuristic) or that a node presumed.
+    """
+    decisions: dict[str, _Decision] = {}
+    recording = observed.recording
+    by_precedence = (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed))
+    for event in by_precedence:
+        if event.gid in decisions:
+            continue
+        if event.decision == "abort":
+            decisions[event.gid] = _Decision(event.time, abort_cause=event.cause or UNKNOWN_CAUSE)
+        else:
+            decisions[event.gid] = _Decision(event.time, abort_cause=None)
+
+    # With an outbox, the sender commits first and the receiver may refuse later. That transfer counts as aborted.
+    for refusal in events_of(recording, StepRefused):
+        decision = decisions.get(refusal.gid)
+        if decision is not None and decision.abort_cause is None:
+            decisions[refusal.gid] = decision._replace(abort_cause=refusal.cause or UNKNOWN_CAUSE)
+    return list(decisions.values())

@@ -9,6 +9,8 @@
 `chaosctl run` starts `watch` beside the run if stderr is a terminal. It only reads the state of the `Conductor`, the
 object that drives the run. At the end the display erases itself, so that the report takes its place. Without a
 terminal, `report_slow_start` runs instead.
+
+With `--verbose`, `follow` copies the stderr.log of every node, like `tail -f`, with the node's name before each line.
 """
 
 import sys
@@ -38,6 +40,11 @@ LONG_START_S = 30
 
 LABEL_COLUMNS = 15
 
+POLL_INTERVAL_S = 0.1
+
+MAX_READ_BYTES = 1 << 16
+"""Per node and poll, so that a noisy node cannot hold up the run."""
+
 
 async def watch(conductor: Conductor) -> None:
     """Show the run on stderr until it is cancelled."""
@@ -57,6 +64,23 @@ async def report_slow_start(conductor: Conductor) -> None:
         print(f"Still starting: {_readiness_text(conductor)}.", file=sys.stderr, flush=True)
 
 
+async def follow(conductor: Conductor) -> None:
+    """Copy new lines to our stderr until cancelled, then poll one last time."""
+    logs = []
+    for node in conductor.plan.subject.nodes:
+        path = conductor.members.data_directory(node).parent / "stderr.log"
+        logs.append(_FollowedLog(node, path))
+
+    try:
+        while True:
+            await trio.sleep(POLL_INTERVAL_S)
+            for log in logs:
+                log.print_new_lines()
+    finally:
+        for log in logs:
+            log.print_new_lines()
+
+
 def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
     """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
     # The short form is true only if the blocked links are exactly those between the sides, in both directions.
@@ -69,6 +93,9 @@ def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
     two_way = [f"{left} ╫ {right}" for left, right in pairs if {(left, right), (right, left)} <= blocked]
     one_way = [f"{left} ↛ {right}" for left, right in sorted(blocked) if (right, left) not in blocked]
     return ", ".join(two_way + one_way)
+
+
+# The display.
 
 
 def _readiness_text(conductor: Conductor) -> str:
@@ -181,33 +208,7 @@ def _sides(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> list[list[str
     return list(sides.values())
 
 
-# Follow the stderr.log of every node during a run, like `tail -f`, prefixing each line with the node's name.
-#
-# `chaosctl run --verbose` starts `follow` beside a run on real processes. The `Conductor` is the object that drives the
-# run, and knows where each node keeps its files.
-
-
-POLL_INTERVAL_S = 0.1
-
-MAX_READ_BYTES = 1 << 16
-"""Per node and poll, so that a noisy node cannot hold up the run."""
-
-
-async def follow(conductor: Conductor) -> None:
-    """Copy new lines to our stderr until cancelled, then poll one last time."""
-    logs = []
-    for node in conductor.plan.subject.nodes:
-        path = conductor.members.data_directory(node).parent / "stderr.log"
-        logs.append(_FollowedLog(node, path))
-
-    try:
-        while True:
-            await trio.sleep(POLL_INTERVAL_S)
-            for log in logs:
-                log.print_new_lines()
-    finally:
-        for log in logs:
-            log.print_new_lines()
+# The logs of the nodes.
 
 
 class _FollowedLog:

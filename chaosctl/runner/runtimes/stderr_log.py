@@ -1,4 +1,4 @@
-"""Picks the lines of a node's stderr that most likely explain why it exited.
+"""Reads a node's stderr, and picks the lines that most likely explain why it exited.
 
 Some languages print the cause first (Go, Java), and others last (Python), so both edges of the log matter.
 chaosctl's own lines need no guessing: they carry the prefixes of `chaosctl.support.errors`.
@@ -57,26 +57,6 @@ def read_excerpt(path: Path, offset: int) -> StderrExcerpt:
         return StderrExcerpt()
 
 
-def _shorten(line: str) -> str:
-    return line.strip()[:MAX_LINE_CHARS]
-
-
-def _likely_cause(lines: list[str]) -> str:
-    """Return the last line if chaosctl wrote it, or else the last line that looks like an error.
-
-    When a real service exits, the adapter that started it adds a line that only says so. We skip such lines, because
-    the cause is in the service's own output before them.
-    """
-    node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT_PREFIX)] or lines
-    if node_lines[-1].startswith((NODE_EXIT_PREFIX, ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX)):
-        return node_lines[-1]
-    for line in reversed(node_lines):
-        is_stack_frame = line[0].isspace()
-        if ERROR_LINE.search(line) and not is_stack_frame:
-            return line
-    return node_lines[-1]
-
-
 class NodeStderr(msgspec.Struct, frozen=True):
     """What the latest process of a node wrote to stderr.
 
@@ -115,3 +95,23 @@ class NodeStderr(msgspec.Struct, frozen=True):
         if not self.has_prefix or not self.excerpt.last.startswith(prefix):
             return None
         return self.excerpt.last.removeprefix(prefix) or None
+
+
+def _shorten(line: str) -> str:
+    return line.strip()[:MAX_LINE_CHARS]
+
+
+def _likely_cause(lines: list[str]) -> str:
+    """Return the last line if chaosctl wrote it, or else the last line that looks like an error.
+
+    When a real service exits, the adapter that started it adds a line that only says so. We skip such lines, because
+    the cause is in the service's own output before them.
+    """
+    node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT_PREFIX)] or lines
+    if node_lines[-1].startswith((NODE_EXIT_PREFIX, ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX)):
+        return node_lines[-1]
+    for line in reversed(node_lines):
+        is_stack_frame = line[0].isspace()
+        if ERROR_LINE.search(line) and not is_stack_frame:
+            return line
+    return node_lines[-1]

@@ -10,6 +10,13 @@ A *term* numbers an election. Any two majorities share a voter, so one vote per 
 
 The same rules hold for leases, which grant leadership for a limited time. There, a grant counts as a vote. The
 lease's *fencing token*, a number that grows with each new holder, counts as the term.
+
+An election has *settled* if there is one leader after the grace period, and all members know it. The two checks for
+that apply to any election algorithm, and read only the events with which nodes claim, name and give up leadership.
+
+A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
+short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a
+violation, because more time could still bring a leader. `verdict.liveness` then decides whether there was enough time.
 """
 
 from collections import defaultdict
@@ -117,53 +124,6 @@ class QuorumBacked:
         return passed(f"Every leader had {quorum} votes.", leaders=len(leaders))
 
 
-def _find_falling_term(events: list[TermEvent]) -> CheckResult | None:
-    """Find a decrease among one node's terms.
-
-    A node reports a candidacy before the new term is on its disk. If it crashes as a candidate of term 5, it may
-    rightly restart in term 4. So a candidacy is compared only with events of the same incarnation, that is, before the
-    next restart. The term of any other event is durable, and the node must never go below it.
-    """
-    last_durable: TermEvent | None = None
-    candidacy: TermEvent | None = None
-    for event in events:
-        if candidacy and incarnation_of(candidacy) != incarnation_of(event):
-            candidacy = None
-        for earlier in (last_durable, candidacy):
-            if earlier and event.term < earlier.term:
-                why = f"{event.node} went back from term {earlier.term} to term {event.term}."
-                return violated(why, _term_evidence(earlier), _term_evidence(event))
-        if isinstance(event, BecameCandidate):
-            candidacy = event
-        else:
-            last_durable = event
-    return None
-
-
-def _claim_evidence(claim: BecameLeader | LeaderSeen) -> Evidence:
-    action = "became leader" if isinstance(claim, BecameLeader) else f"followed {claim.leader} as the leader"
-    return event_evidence(claim, f"{action} of term {claim.term}")
-
-
-def _vote_evidence(vote: Voted) -> Evidence:
-    return event_evidence(vote, f"voted for {vote.candidate} in term {vote.term}")
-
-
-def _term_evidence(event: TermEvent) -> Evidence:
-    return event_evidence(event, f"reported {event.name.replace('_', ' ')} in term {event.term}")
-
-
-# Checks that an election settles: after the grace period there is one leader, and all members know it.
-#
-# The checks apply to any election algorithm, and read only the events with which nodes claim, name and give up
-# leadership.
-#
-# A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
-# short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a
-# violation, because more time could still bring a leader. `verdict.liveness` then decides whether there was enough
-# time.
-
-
 class LeaderInTheEnd:
     """After the grace period, exactly one node leads."""
 
@@ -229,8 +189,44 @@ class LeaderAgreed:
         return overdue(why, *evidence, since_ns=agreed_until_ns, waits_for=info.nodes)
 
 
+def _find_falling_term(events: list[TermEvent]) -> CheckResult | None:
+    """Find a decrease among one node's terms.
+
+    A node reports a candidacy before the new term is on its disk. If it crashes as a candidate of term 5, it may
+    rightly restart in term 4. So a candidacy is compared only with events of the same incarnation, that is, before the
+    next restart. The term of any other event is durable, and the node must never go below it.
+    """
+    last_durable: TermEvent | None = None
+    candidacy: TermEvent | None = None
+    for event in events:
+        if candidacy and incarnation_of(candidacy) != incarnation_of(event):
+            candidacy = None
+        for earlier in (last_durable, candidacy):
+            if earlier and event.term < earlier.term:
+                why = f"{event.node} went back from term {earlier.term} to term {event.term}."
+                return violated(why, _term_evidence(earlier), _term_evidence(event))
+        if isinstance(event, BecameCandidate):
+            candidacy = event
+        else:
+            last_durable = event
+    return None
+
+
 def _single_leader_until_ns(recording: Recording) -> int:
     """Return when the last period with exactly one leader ended, or 0 if there was none."""
     changes = [change for change in leader_changes(recording) if change.time_ns <= recording.info.end_ns]
     ends_ns = [after.time_ns for before, after in pairwise(changes) if len(before.claims) == 1]
     return max(ends_ns, default=0)
+
+
+def _claim_evidence(claim: BecameLeader | LeaderSeen) -> Evidence:
+    action = "became leader" if isinstance(claim, BecameLeader) else f"followed {claim.leader} as the leader"
+    return event_evidence(claim, f"{action} of term {claim.term}")
+
+
+def _vote_evidence(vote: Voted) -> Evidence:
+    return event_evidence(vote, f"voted for {vote.candidate} in term {vote.term}")
+
+
+def _term_evidence(event: TermEvent) -> Evidence:
+    return event_evidence(event, f"reported {event.name.replace('_', ' ')} in term {event.term}")

@@ -1,7 +1,7 @@
-"""Checks that a replaced leader has no effect any more: `one-effective-leader`, and below it `leases-disjoint`.
+"""Checks that a replaced leader has no effect any more: `one-effective-leader` and `leases-disjoint`.
 
-It applies to any election algorithm. Two nodes may both believe that they lead, as long as only one of them can act
-(M. Kleppmann, "How to do distributed locking", 2016).
+The first applies to any election algorithm. Two nodes may both believe that they lead, as long as only one of them can
+act (M. Kleppmann, "How to do distributed locking", 2016).
 
 Each leader has a higher *term* than the one before. It sends that number as a *fencing token* with each write to a
 shared *resource*, which must refuse tokens below the highest that it has seen:
@@ -10,6 +10,14 @@ shared *resource*, which must refuse tokens below the highest that it has seen:
     the resource accepts a write of n1 with token 7    violation: the old leader still has an effect
 
 If the workload has no such writes, clients ask `who-leads`, and the check compares the terms in the answers.
+
+A *lease* is leadership for a limited time (C. Gray and D. Cheriton, "Leases", 1989). A lease ends when it expires, or
+when its holder steps down or crashes:
+
+    0.0 s    n1 acquires the lease for 1 s
+    0.8 s    n2 acquires the lease            violation: n1 may still act on its own
+
+Nodes measure the duration with their own clocks, which may drift. So `leases-disjoint` uses the clock of the runner.
 """
 
 from collections.abc import Iterator
@@ -42,6 +50,31 @@ class OneEffectiveLeader:
         if calls_of(recording, "work"):
             return _judge_writes(recording)
         return _judge_answers(recording)
+
+
+class LeasesDisjoint:
+    """No two nodes hold the lease at the same time.
+
+    The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
+    """
+
+    needs = (Reported("became_leader"),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        lease_count = 0
+        inconclusive = None
+        for lease, rival in _leases_with_rivals(recording):
+            lease_count += 1
+            if rival is None:
+                continue
+            violation = _report_overlap(lease, rival)
+            if not _may_be_due_to_busy_machine(recording, lease, rival):
+                return violation
+            inconclusive = suspected_on_busy_machine(violation, recording)  # A later overlap may still be certain.
+        return inconclusive or passed("No two nodes held the lease at the same time.", leases=lease_count)
+
+
+# Writes and answers of an old leader.
 
 
 class _Write(NamedTuple):
@@ -131,37 +164,7 @@ def _report_old_leader(earlier: _Answer, later: _Answer) -> CheckResult:
     return violated(why, earlier.evidence(), later.evidence())
 
 
-# The check `leases-disjoint`: no two nodes hold a lease at the same time.
-#
-# A *lease* is leadership for a limited time (C. Gray and D. Cheriton, "Leases", 1989). A lease ends when it expires, or
-# when its holder steps down or crashes:
-#
-#     0.0 s    n1 acquires the lease for 1 s
-#     0.8 s    n2 acquires the lease            violation: n1 may still act on its own
-#
-# Nodes measure the duration with their own clocks, which may drift. So the check uses the clock of the runner.
-
-
-class LeasesDisjoint:
-    """No two nodes hold the lease at the same time.
-
-    The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
-    """
-
-    needs = (Reported("became_leader"),)
-
-    def judge(self, recording: Recording) -> CheckResult:
-        lease_count = 0
-        inconclusive = None
-        for lease, rival in _leases_with_rivals(recording):
-            lease_count += 1
-            if rival is None:
-                continue
-            violation = _report_overlap(lease, rival)
-            if not _may_be_due_to_busy_machine(recording, lease, rival):
-                return violation
-            inconclusive = suspected_on_busy_machine(violation, recording)  # A later overlap may still be certain.
-        return inconclusive or passed("No two nodes held the lease at the same time.", leases=lease_count)
+# Leases that overlap.
 
 
 def _may_be_due_to_busy_machine(recording: Recording, lease: LeaseAcquired, rival: LeaseAcquired) -> bool:

@@ -11,6 +11,15 @@ With three acceptors:
     n2 promises ballot 2, and reports nothing
     the proposer sends "y" under ballot 2    violates `adoption`: "x" may be chosen
     n2 accepts "x" under ballot 1            violates `promise-kept`
+
+A value is *chosen* once a quorum of acceptors has accepted it under one ballot, even if no node learns that.
+Acceptances of the same value under different ballots do not add up:
+
+    ballot 1    n1 and n2 accept "x"    "x" is chosen
+    ballot 2    n2 and n3 accept "y"    violation: "y" is chosen for the same slot
+
+`agreement` requires one value per slot, `validity` that a client proposed it, and `learned-is-chosen` that no node
+learns a value before it is chosen.
 """
 
 from collections import defaultdict
@@ -47,6 +56,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, passed, violated
+
+SINGLE_DECREE_WORKLOAD = "consensus"
+"""The workload with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
 
 
 class PromiseKept:
@@ -98,6 +110,76 @@ class Adoption:
         if not count:
             return too_few_operations(recording, "No value was proposed to the acceptors.")
         return passed("Every proposal had the value that its promises require.", proposals=count)
+
+
+class Agreement:
+    """Each slot has one value: the one that a quorum accepted, learners learned and clients received.
+
+    This includes the textbook's integrity: a learner that changes its value has learned two.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        choices = list(_choices_of(recording))
+        if not choices:
+            return too_few_operations(recording, "No value was chosen.")
+
+        by_slot: dict[int, _Choice] = {}
+        for choice in choices:
+            first = by_slot.setdefault(choice.slot, choice)  # Every later choice for the slot must equal the first.
+            if json_key(first.value) != json_key(choice.value):
+                both = f"{value_text(first.value)} and {value_text(choice.value)}"
+                why = f"Two values were chosen for slot {choice.slot}: {both}."
+                return violated(why, *map(_source_evidence, (*first.sources, *choice.sources)))
+        return passed("One value was chosen for every slot.", slots=len(by_slot), choices=len(choices))
+
+
+class Validity:
+    """Only values that a client proposed are chosen."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs = (Sent("propose"), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        choices = list(_choices_of(recording))
+        if not choices:
+            return too_few_operations(recording, "No value was chosen.")
+
+        proposed = {json_key(call.invoked.value) for call in calls_of(recording, "propose")}
+        for choice in choices:
+            if json_key(choice.value) not in proposed:
+                why = f"{value_text(choice.value)} was chosen, but no client proposed it."
+                return violated(why, *map(_source_evidence, choice.sources))
+        return passed("Every chosen value was proposed by a client.", choices=len(choices), proposed=len(proposed))
+
+
+class LearnedIsChosen:
+    """Learners learn only values that a quorum of acceptors accepted in one ballot."""
+
+    needs = (Reported("accepted"), KnownQuorum(), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        quorum = recording.info.quorum
+        assert quorum is not None, "guaranteed by `needs`"
+        tally = _Tally(recording)
+        learned_count = 0
+        # An acceptor emits its event before it sends the message that tells the learner. So when we reach a `Learned`,
+        # the tally has every acceptance that the learner can know of. `ChosenSeen`, a proposer's form of learning, is
+        # a subclass of `Learned`.
+        for event in events_of(recording, Accepted, Learned, ChosenSeen):
+            if isinstance(event, Accepted):
+                tally.add(event)
+            elif isinstance(event, Learned):
+                learned_count += 1
+                ballots = tally.ballots_for(event.slot, event.value)
+                if all(len(acceptances) < quorum for acceptances in ballots):
+                    why = f"{event.node} learned {value_text(event.value)} before {quorum} acceptors had accepted it."
+                    return violated(why, *map(_source_evidence, chain.from_iterable(ballots)), _source_evidence(event))
+        if not learned_count:
+            return too_few_operations(recording, "No node learned a value.")
+        return passed("Every learned value had been chosen.", learned=learned_count)
 
 
 def _incarnation_id(event: ProposalEvent) -> tuple[str, int]:
@@ -228,92 +310,7 @@ def _proposals_in_messages(recording: Recording) -> Iterator[_Proposal]:
                 yield _Proposal(attempt, value, row, list(delivered[attempt]))
 
 
-# The three safety requirements of consensus, from L. Lamport, "Paxos Made Simple" (2001), section 2.1.
-#
-# A value is *chosen* once a quorum of acceptors has accepted it under one ballot, even if no node learns that.
-# Acceptances of the same value under different ballots do not add up.
-#
-# With three acceptors:
-#
-#     ballot 1    n1 and n2 accept "x"    "x" is chosen
-#     ballot 2    n2 and n3 accept "y"    violation: "y" is chosen for the same slot
-#
-# `agreement` requires one value per slot, `validity` that a client proposed it, and `learned-is-chosen` that no node
-# learns a value before it is chosen.
-
-
-SINGLE_DECREE_WORKLOAD = "consensus"
-"""The workload with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
-
-
-class Agreement:
-    """Each slot has one value: the one that a quorum accepted, learners learned and clients received.
-
-    This includes the textbook's integrity: a learner that changes its value has learned two.
-    """
-
-    rank: ClassVar[Rank] = Rank.DATA
-    needs = ()
-
-    def judge(self, recording: Recording) -> CheckResult:
-        choices = list(_choices_of(recording))
-        if not choices:
-            return too_few_operations(recording, "No value was chosen.")
-
-        by_slot: dict[int, _Choice] = {}
-        for choice in choices:
-            first = by_slot.setdefault(choice.slot, choice)  # Every later choice for the slot must equal the first.
-            if json_key(first.value) != json_key(choice.value):
-                both = f"{value_text(first.value)} and {value_text(choice.value)}"
-                why = f"Two values were chosen for slot {choice.slot}: {both}."
-                return violated(why, *map(_source_evidence, (*first.sources, *choice.sources)))
-        return passed("One value was chosen for every slot.", slots=len(by_slot), choices=len(choices))
-
-
-class Validity:
-    """Only values that a client proposed are chosen."""
-
-    rank: ClassVar[Rank] = Rank.DATA
-    needs = (Sent("propose"), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        choices = list(_choices_of(recording))
-        if not choices:
-            return too_few_operations(recording, "No value was chosen.")
-
-        proposed = {json_key(call.invoked.value) for call in calls_of(recording, "propose")}
-        for choice in choices:
-            if json_key(choice.value) not in proposed:
-                why = f"{value_text(choice.value)} was chosen, but no client proposed it."
-                return violated(why, *map(_source_evidence, choice.sources))
-        return passed("Every chosen value was proposed by a client.", choices=len(choices), proposed=len(proposed))
-
-
-class LearnedIsChosen:
-    """Learners learn only values that a quorum of acceptors accepted in one ballot."""
-
-    needs = (Reported("accepted"), KnownQuorum(), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        quorum = recording.info.quorum
-        assert quorum is not None, "guaranteed by `needs`"
-        tally = _Tally(recording)
-        learned_count = 0
-        # An acceptor emits its event before it sends the message that tells the learner. So when we reach a `Learned`,
-        # the tally has every acceptance that the learner can know of. `ChosenSeen`, a proposer's form of learning, is
-        # a subclass of `Learned`.
-        for event in events_of(recording, Accepted, Learned, ChosenSeen):
-            if isinstance(event, Accepted):
-                tally.add(event)
-            elif isinstance(event, Learned):
-                learned_count += 1
-                ballots = tally.ballots_for(event.slot, event.value)
-                if all(len(acceptances) < quorum for acceptances in ballots):
-                    why = f"{event.node} learned {value_text(event.value)} before {quorum} acceptors had accepted it."
-                    return violated(why, *map(_source_evidence, chain.from_iterable(ballots)), _source_evidence(event))
-        if not learned_count:
-            return too_few_operations(recording, "No node learned a value.")
-        return passed("Every learned value had been chosen.", learned=learned_count)
+# The value of each slot.
 
 
 _Source = Learned | Operation | Accepted

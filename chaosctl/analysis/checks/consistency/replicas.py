@@ -1,6 +1,6 @@
 """Checks for eventually consistent stores: replicas converge, keep acknowledged updates, and revive nothing.
 
-They use the final reads of every key on every node. An update that such a read lacks may still be on its way. So most
+Three use the final reads of every key on every node. An update that such a read lacks may still be on its way. So most
 findings are *overdue*: they fail only if the replicas had enough time to catch up.
 
 Operations have values of the form [key, value]. For example, after the acknowledged operations add 1, add 2 and
@@ -14,6 +14,16 @@ Convergence is the liveness property in P. Bailis and A. Ghodsi, "Eventual Consi
 CRDTs (M. Shapiro et al., 2011), and in registers that keep concurrent values side by side as *siblings* (G. DeCandia et
 al., "Dynamo", 2007, section 4.4). A last-writer-wins register does not promise that; the metric `lost-writes` counts
 its losses.
+
+`hints-delivered` tests hinted handoff (Dynamo, section 4.6). If a replica does not answer, another node keeps the write
+for it. That write is a *hint*, and the replica is its *home*. Once the home is back, the *handoff* delivers the hint:
+
+    n1 sends n3 a hint for n2, which is down
+    n3 confirms it, and the write counts towards the quorum
+    n2 restarts, and n3 must hand the write over
+
+Replicas also repair each other in the background, so clients may never notice a lost hint. This check therefore ignores
+what clients read. It takes the hints from the message log, and the handoffs from the events that nodes report.
 """
 
 from collections import Counter, defaultdict
@@ -43,6 +53,9 @@ from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, overdue, passed, violated
 from chaosctl.support.units import NS_PER_S
+
+HANDOFF_MARGIN = 1.5
+"""A safety factor on the time that a handoff needs according to the retry interval and the timeouts."""
 
 
 class Convergence:
@@ -124,6 +137,36 @@ class NoResurrection:
                     finding = _report_resurrection(removal, read, element)
                     return overdue_in_final_read(recording, read, removal.last.time, finding)
         return passed("No removed element came back.", removals=len(removals))
+
+
+class HintsDelivered:
+    """After the grace period, every write that a node kept for a silent replica has reached it."""
+
+    needs = (MessageLog(), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        handoffs = events_of(recording, HandedBack)
+        # When each node last handed a key over to its home.
+        delivered_ns = {(event.node, event.home, str(event.key)): event.time for event in handoffs}
+        # A hint from the last moments of the run need not have been delivered yet.
+        settled_ns = settled_by_ns(recording)
+        hints = [hint for hint in _confirmed_hints(recording) if hint.time <= settled_ns]
+
+        for hint in hints:
+            body = msgspec.json.decode(hint.body)
+            node = hint.dest
+            home = body["home"]
+            key = str(body["key"]).removeprefix("key/")  # Messages name key "x" as "key/x", but events as "x".
+            last_delivery_ns = delivered_ns.get((node, home, key))
+            if last_delivery_ns is None or last_delivery_ns < hint.time:
+                return overdue(
+                    f"{node} confirmed that it keeps a write of key {key} for {home}, but never delivered it.",
+                    timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
+                    since_ns=hint.time,
+                    waits_for=(node, home),
+                    needs_ns=_handoff_ns(recording),
+                )
+        return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
 
 
 # Replicas that differ, or agree on a wrong value.
@@ -259,52 +302,7 @@ def _last_updates_ns(calls: list[Call]) -> dict[bytes, int]:
     return {json_key(row.value[0]): row.time for row in updates}
 
 
-# The check `hints-delivered`, for the hinted handoff of Dynamo (G. DeCandia et al., 2007, section 4.6).
-#
-# If a replica does not answer, another node keeps the write for it. That write is a *hint*, and the replica is its
-# *home*. Once the home is back, the *handoff* delivers the hint:
-#
-#     n1 sends n3 a hint for n2, which is down
-#     n3 confirms it, and the write counts towards the quorum
-#     n2 restarts, and n3 must hand the write over
-#
-# Replicas also repair each other in the background, so clients may never notice a lost hint. The check therefore
-# ignores what clients read. It takes the hints from the message log, and the handoffs from the events that nodes
-# report.
-
-
-HANDOFF_MARGIN = 1.5
-"""A safety factor on the time that a handoff needs according to the retry interval and the timeouts."""
-
-
-class HintsDelivered:
-    """After the grace period, every write that a node kept for a silent replica has reached it."""
-
-    needs = (MessageLog(), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        handoffs = events_of(recording, HandedBack)
-        # When each node last handed a key over to its home.
-        delivered_ns = {(event.node, event.home, str(event.key)): event.time for event in handoffs}
-        # A hint from the last moments of the run need not have been delivered yet.
-        settled_ns = settled_by_ns(recording)
-        hints = [hint for hint in _confirmed_hints(recording) if hint.time <= settled_ns]
-
-        for hint in hints:
-            body = msgspec.json.decode(hint.body)
-            node = hint.dest
-            home = body["home"]
-            key = str(body["key"]).removeprefix("key/")  # Messages name key "x" as "key/x", but events as "x".
-            last_delivery_ns = delivered_ns.get((node, home, key))
-            if last_delivery_ns is None or last_delivery_ns < hint.time:
-                return overdue(
-                    f"{node} confirmed that it keeps a write of key {key} for {home}, but never delivered it.",
-                    timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
-                    since_ns=hint.time,
-                    waits_for=(node, home),
-                    needs_ns=_handoff_ns(recording),
-                )
-        return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
+# Hints.
 
 
 def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:

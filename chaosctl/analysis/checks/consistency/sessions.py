@@ -30,6 +30,10 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 
+READS = ("read", "get")
+
+WRITES = ("write", "put", "cas")
+
 
 class Version(NamedTuple):
     """A write, identified by its process and its position in the history. The initial value has no process."""
@@ -42,6 +46,9 @@ class Version(NamedTuple):
         if self.process is None:
             return other.process is not None
         return self.process == other.process and self.number < other.number
+
+
+INITIAL_VERSION = Version(None, 0)
 
 
 class Access(NamedTuple):
@@ -263,21 +270,8 @@ def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> CheckRes
     return violated(f"{call_text(read.call, read.key)}, {complaint}.", *evidence)
 
 
-# Turns a history into the sessions that `sessions` checks, and finds the write that each read has seen.
-#
-# A read shows only a value, so the value must identify its write:
-#
-#     A writes x = 1    a new version of x
-#     B reads x = 1     B has seen the write of A
-#     A writes x = 2, and so does C
-#     B reads x = 2     ambiguous: this read and both writes are left out
+# From a history to its sessions.
 
-
-READS = ("read", "get")
-WRITES = ("write", "put", "cas")
-
-
-INITIAL_VERSION = Version(None, 0)
 
 _Versions = dict[tuple[Hashable, Hashable], Version | None]
 """The version of each written (key, value), or None if it was written more than once."""
@@ -292,7 +286,15 @@ class SessionHistory(NamedTuple):
 
 
 def session_history(recording: Recording, model: Model) -> SessionHistory:
-    """Group the successful reads and writes by process. `model` gives the initial value if the run declares none."""
+    """Group the successful reads and writes by process. `model` gives the initial value if the run declares none.
+
+    A read shows only a value, so the value must identify its write:
+
+        A writes x = 1    a new version of x
+        B reads x = 1     B has seen the write of A
+        A writes x = 2, and so does C
+        B reads x = 2     ambiguous: this read and both writes are left out
+    """
     calls = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
     keyed = has_keys(calls, model)
     versions = _written_versions(calls, keyed=keyed)

@@ -1,6 +1,9 @@
 """The checks `echo` and `unique-ids`, for Maelstrom's workloads in which clients store nothing.
 
 `echo` is the first check that a new node program meets, and shows that the program reads requests and answers them.
+
+`unique-ids` requires that each `generate` returns an ID that no other one did. An ID may be any JSON value. IDs are
+compared as JSON, because Python would take `1`, `1.0` and `true` for the same.
 """
 
 from collections import defaultdict
@@ -33,31 +36,6 @@ class Echo:
         return passed(why, echoes=len(calls))
 
 
-def _is_echoed(call: Call) -> bool:
-    """Return whether the answer has the request's text.
-
-    A history from Maelstrom records the whole reply, {"echo": "hello"}, and one from chaosctl only "hello". The values
-    are compared as JSON, because Python would treat `true` and 1 as equal.
-    """
-    sent = json_key(call.invoked.value)
-    match call.result:
-        case {"echo": text} if json_key(text) == sent:
-            return True
-        case answer:
-            return json_key(answer) == sent
-
-
-def _echo_evidence(call: Call) -> Evidence:
-    request = value_text(call.invoked.value)
-    answer = value_text(call.result)
-    return operation_evidence(call.last, f"{call.last.node or 'a node'} received {request} and answered {answer},")
-
-
-# The check `unique-ids`, for Maelstrom's workload of that name: each `generate` returns an ID that no other one did.
-#
-# An ID may be any JSON value. IDs are compared as JSON, because Python would take `1`, `1.0` and `true` for the same.
-
-
 class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
@@ -82,6 +60,26 @@ class UniqueIds:
         if others:
             why += f" {count_text(len(others), 'other ID')} came more than once."
         return violated(why, *map(_id_evidence, example[:2]), **counts)
+
+
+def _is_echoed(call: Call) -> bool:
+    """Return whether the answer has the request's text.
+
+    A history from Maelstrom records the whole reply, {"echo": "hello"}, and one from chaosctl only "hello". The values
+    are compared as JSON, because Python would treat `true` and 1 as equal.
+    """
+    sent = json_key(call.invoked.value)
+    match call.result:
+        case {"echo": text} if json_key(text) == sent:
+            return True
+        case answer:
+            return json_key(answer) == sent
+
+
+def _echo_evidence(call: Call) -> Evidence:
+    request = value_text(call.invoked.value)
+    answer = value_text(call.result)
+    return operation_evidence(call.last, f"{call.last.node or 'a node'} received {request} and answered {answer},")
 
 
 def _id_evidence(call: Call) -> Evidence:

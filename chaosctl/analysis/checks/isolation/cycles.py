@@ -178,21 +178,7 @@ def _classify(cycle: list[Edge]) -> str:
     return "G2-item" if has_adjacent_rw else "G-nonadjacent"
 
 
-# Finds shortest paths in a view of the dependency graph. `cycles` uses them to report a short example of a cycle.
-#
-# A `View` is a part of the graph of transactions. An *rw edge* from a to b says that a missed a write of b. Snapshot
-# isolation allows cycles with two rw edges in a row, so a view can rule such paths out.
-#
-# Besides the stored edges, a path may follow the order in time: from a transaction to any that began after it had
-# ended. Those edges are not stored, because there are O(n²) of them. But if we list the transactions in order of
-# invocation, the successors in time of each one are a suffix of that list:
-#
-#     T0  T1  T2  T3  T4  T5
-#                     ------      began after T2 had ended
-#             --------------      began after T0 had ended
-#
-# A search that has followed these edges from T2 has already reached T4 and T5. From T0 it needs to add only T2 and T3.
-# So the search remembers where the visited suffix begins, and takes linear time.
+# Shortest paths, for the examples.
 
 
 Hop = tuple[TxnNumber, EdgeKind]
@@ -209,7 +195,22 @@ _SuffixStarts = dict[int | None, int]
 
 
 class PathFinder:
-    """Breadth-first search in a view. `visited_count` counts the work of all searches, for the caller's budget."""
+    """Breadth-first search in a view. `visited_count` counts the work of all searches, for the caller's budget.
+
+    A `View` is a part of the graph of transactions. Snapshot isolation allows cycles with two rw edges in a row, so a
+    view can rule such paths out.
+
+    Besides the stored edges, a path may follow the order in time: from a transaction to any that began after it had
+    ended. Those edges are not stored, because there are O(n²) of them. But if we list the transactions in order of
+    invocation, the successors in time of each one are a suffix of that list:
+
+        T0  T1  T2  T3  T4  T5
+                        ------      began after T2 had ended
+                --------------      began after T0 had ended
+
+    A search that has followed these edges from T2 has already reached T4 and T5. From T0 it needs to add only T2 and
+    T3. So the search remembers where the visited suffix begins, and takes linear time.
+    """
 
     def __init__(self, view: View) -> None:
         self.view = view

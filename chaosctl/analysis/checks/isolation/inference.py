@@ -12,6 +12,18 @@ a forbidden cycle, the report asks `explain_edge` for the reason:
 
 This is a format string. The report fills in short names, such as T1 for {a} and T2 for {b}. Values from the history may
 contain braces themselves, so they must pass through `quote`.
+
+Lists and registers also share the rules for two transactions that write the same key:
+
+    T1: read x = 0, write x = 1
+    T2: read x = 0, write x = 2
+
+Whichever commits second overwrites a value that it never saw, so the other's update is lost. Here the reads show it
+directly, because both replaced the same version (`lost_updates`). A lost update can also show as a cycle of two
+transactions in the dependency graph (`is_lost_update`).
+
+Snapshot isolation lets only one of two concurrent writers commit (Adya's G-SIa). `link_conflicts` adds the edges that
+follow from this rule.
 """
 
 from collections.abc import Hashable, Iterator
@@ -55,6 +67,16 @@ def explain_edge(inference: Inference, edge: Edge) -> str:
             return inference.explain_dependency(edge)
 
 
+def quote(value: object) -> str:
+    """Return a value as short JSON that is safe inside a format string."""
+    return escape_braces(value_text(value))
+
+
+def escape_braces(text: str) -> str:
+    """Return a format string that `str.format` turns into this text."""
+    return text.replace("{", "{{").replace("}", "}}")
+
+
 def _explain_order_in_time(before: Txn, after: Txn) -> str:
     if before.process == after.process:
         return f"process {before.process} completed {{a}} before it started {{b}}"
@@ -69,27 +91,7 @@ def _explain_write_conflict(before: Txn, after: Txn) -> str:
     return f"both wrote key {quote(example_key)}: {{a}} must have ended before {{b}} started"
 
 
-def quote(value: object) -> str:
-    """Return a value as short JSON that is safe inside a format string."""
-    return escape_braces(value_text(value))
-
-
-def escape_braces(text: str) -> str:
-    """Return a format string that `str.format` turns into this text."""
-    return text.replace("{", "{{").replace("}", "}}")
-
-
-# Two transactions that write the same key: lost updates, and the rule of snapshot isolation that prevents them.
-#
-#     T1: read x = 0, write x = 1
-#     T2: read x = 0, write x = 2
-#
-# Whichever commits second overwrites a value that it never saw, so the other's update is lost. Here the reads show it
-# directly, because both replaced the same version (`lost_updates`). A lost update can also show as a cycle of two
-# transactions in the dependency graph (`is_lost_update`).
-#
-# Snapshot isolation lets only one of two concurrent writers commit (Adya's G-SIa). `link_conflicts` adds the edges that
-# follow from this rule. All three functions apply to lists and registers alike.
+# Two transactions that write the same key.
 
 
 Updaters = dict[tuple[Key, Hashable], list[TxnNumber]]
@@ -113,19 +115,6 @@ def is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
     return any(_updated_without_seeing(graph, updater=edge.before, other=edge.after) for edge in missed_writes)
 
 
-def _updated_without_seeing(graph: Graph, updater: TxnNumber, other: TxnNumber) -> bool:
-    """Return whether `updater` read and then wrote a key that `other` wrote too, and read no write of `other`."""
-    has_read_from_other = updater in graph.successors(other, EdgeKind.WR)
-    if has_read_from_other:
-        return False
-
-    is_read_first: dict[Key, bool] = {}
-    for f, key, _value in graph.txns[updater].micro_ops:
-        is_read_first.setdefault(key, f == "r")
-    shared_keys = graph.txns[updater].written_keys() & graph.txns[other].written_keys()
-    return any(is_read_first[key] for key in shared_keys)
-
-
 def link_conflicts(graph: Graph) -> None:
     """Add a CONFLICT edge wherever a transaction missed a write of another (rw), and both wrote the same key.
 
@@ -137,3 +126,16 @@ def link_conflicts(graph: Graph) -> None:
         for writer in graph.successors(reader, EdgeKind.RW):
             if not keys_of_reader.isdisjoint(written_keys[writer]):
                 graph.link(reader, writer, EdgeKind.CONFLICT)
+
+
+def _updated_without_seeing(graph: Graph, updater: TxnNumber, other: TxnNumber) -> bool:
+    """Return whether `updater` read and then wrote a key that `other` wrote too, and read no write of `other`."""
+    has_read_from_other = updater in graph.successors(other, EdgeKind.WR)
+    if has_read_from_other:
+        return False
+
+    is_read_first: dict[Key, bool] = {}
+    for f, key, _value in graph.txns[updater].micro_ops:
+        is_read_first.setdefault(key, f == "r")
+    shared_keys = graph.txns[updater].written_keys() & graph.txns[other].written_keys()
+    return any(is_read_first[key] for key in shared_keys)

@@ -12,14 +12,8 @@ budget runs out and no other key has a violation, the result is unknown.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from chaosctl.analysis.checks.consistency.objects import (
-    ObjectKey,
-    Objects,
-    has_keys,
-    infer_model,
-    initial_models,
-    objects_of,
-)
+from chaosctl.analysis.checks.consistency.model_choice import infer_model, initial_models
+from chaosctl.analysis.checks.consistency.objects import ObjectKey, Objects, has_keys, objects_of
 from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Observation
@@ -105,22 +99,22 @@ def judge_objects(
     return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))
 
 
-# Reduces the calls of one object to *steps*, the input of the search in `linearizable`.
-#
-# A search tries to put the operations on an object, such as a register, into an order that its model allows. For that
-# it needs only the name of each operation, one value, and the rows of the history at which the operation began and
-# ended:
-#
-#     call                  step
-#     write 5, ok           write 5, which took effect between its two rows
-#     read, ok with 5       read 5: the value of a read is its result
-#     write 6, timed out    write 6 without an end: it may take effect at any later time, or never
-#     write 7, failed       none: it had no effect
-#     read, timed out       none: it changed nothing and showed nothing
+# The input of the search.
 
 
 def steps_of(calls: list[Call], model: Model) -> list[Step]:
-    """Convert the calls of one object to steps. The number of a step is the position of its call in `calls`."""
+    """Convert the calls of one object to steps. The number of a step is the position of its call in `calls`.
+
+    A search needs only the name of each operation, one value, and the rows of the history at which the operation began
+    and ended:
+
+        call                  step
+        write 5, ok           write 5, which took effect between its two rows
+        read, ok with 5       read 5: the value of a read is its result
+        write 6, timed out    write 6 without an end: it may take effect at any later time, or never
+        write 7, failed       none: it had no effect
+        read, timed out       none: it changed nothing and showed nothing
+    """
     keyed = has_keys(calls, model)
     steps = []
     for number, call in enumerate(calls):
@@ -156,16 +150,7 @@ def _bare_value(value: Any, *, keyed: bool) -> Any:
     return hashable(value[1] if keyed else value)
 
 
-# Counts the answers that put a consistency check to the test, so that a history without any does not pass.
-#
-# A history of writes alone always has a valid order, and proves nothing. `linearizable` is unknown if this count is
-# zero.
-#
-#     read null, write 5        0 compared: a system that stores nothing gives the same answers
-#     write 5, read 5           1 compared
-#     write 5, read null        1 compared: the read could have shown the write
-#
-# The count adds up over all objects of a history.
+# Whether the history tested anything.
 
 
 def count_compared(
@@ -174,6 +159,12 @@ def count_compared(
     """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
 
     A lock returns no values, so it is put to the test only when a process requests it while another one holds it.
+
+    A history of writes alone always has a valid order, and proves nothing. The count adds up over all objects:
+
+        read null, write 5        0 compared: a system that stores nothing gives the same answers
+        write 5, read 5           1 compared
+        write 5, read null        1 compared: the read could have shown the write
     """
     if any(isinstance(model, Mutex) for model in models.values()):
         return sum(_count_contended_acquires(calls) for calls in objects.values())

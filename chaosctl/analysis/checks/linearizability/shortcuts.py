@@ -1,7 +1,10 @@
-"""Two shortcuts around the search, for registers. Zones decide a history in O(n log n) if no value is written twice.
+"""Two shortcuts around the search, for registers: zones, and a pass over the possible values.
 
-P. Gibbons and E. Korach, "Testing Shared Memories" (1997). A write, its reads and the compare-and-sets (cas) that build
-on it form a *block*. No other operation can take effect within a block: another write would replace the value for good.
+Zones decide a history in O(n log n) if no value is written twice (P. Gibbons and E. Korach, "Testing Shared Memories",
+1997).
+
+A write, its reads and the compare-and-sets (cas) that build on it form a *block*. No other operation can take effect
+within a block: another write would replace the value for good.
 
 The block has begun by the time that its first operation returns, and cannot end before its last one is invoked. Its
 *zone* lies between these two rows of the history.
@@ -16,6 +19,18 @@ forward one. Here one does, so the read is stale:
     write 2        [--]          backward zone: the register holds 2 at some instant of this write
     read 1               [--]
                 |========|       forward zone: the register holds 1 all this time
+
+The second shortcut finds most stale reads in one pass. It keeps a superset of the values that the register can hold. A
+read of any other value is impossible:
+
+    write 1  [--]                possible afterwards: 1
+    write 2        [--]          possible afterwards: 2
+    read 1               [--]    impossible
+
+Unlike zones, it also works for a history in which the same value is written more than once. But it can only find a
+violation: if it finds none, the search must still decide.
+
+An *update* is a write or a compare-and-set (cas). A cas also observes a value, as a read does.
 """
 
 from bisect import bisect_left
@@ -34,6 +49,9 @@ INITIAL_WRITE_ROW = -1
 
 Conflict = tuple[Step, ...]
 """Steps that have no valid order. Empty if there are none."""
+
+ValueBits = int
+"""A set of values. Each distinct value has one bit, so that unions and intersections are fast."""
 
 
 def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | None:
@@ -66,6 +84,20 @@ def find_zone_conflict(steps: Sequence[Step], initial: Hashable) -> Conflict | N
         return conflict
     values.replacer = {observed_value(step): step for step in values.writer.values() if step.f == "cas"}
     return _find_block_conflict(values, initial)
+
+
+def find_impossible_read(steps: Sequence[Step], initial: Hashable) -> Step | None:
+    """Return the first read or cas that observed a value which the register cannot have held, or None."""
+    values = _PossibleValues(initial)
+    for index, is_return in timeline(steps):
+        if not is_return:
+            values.invoke(steps[index])
+        elif not values.complete(steps[index]):
+            return steps[index]
+    return None
+
+
+# Zones.
 
 
 class _Block(msgspec.Struct):
@@ -215,33 +247,7 @@ def _zone_ends(*blocks: _Block) -> Conflict:
     return tuple(by_number.values())
 
 
-# Finds most stale reads of a register in one pass over the history, without a search.
-#
-# The pass keeps a superset of the values that the register can hold. A read of any other value is impossible:
-#
-#     write 1  [--]                possible afterwards: 1
-#     write 2        [--]          possible afterwards: 2
-#     read 1               [--]    impossible
-#
-# Unlike the zones above, this second shortcut also works for a history in which the same value is
-# written more than once. But it can only find a violation: if it finds none, the search must still decide.
-#
-# An *update* is a write or a compare-and-set (cas). A cas also observes a value, as a read does.
-
-
-ValueBits = int
-"""A set of values. Each distinct value has one bit, so that unions and intersections are fast."""
-
-
-def find_impossible_read(steps: Sequence[Step], initial: Hashable) -> Step | None:
-    """Return the first read or cas that observed a value which the register cannot have held, or None."""
-    values = _PossibleValues(initial)
-    for index, is_return in timeline(steps):
-        if not is_return:
-            values.invoke(steps[index])
-        elif not values.complete(steps[index]):
-            return steps[index]
-    return None
+# The possible values.
 
 
 class _Invocation(msgspec.Struct, gc=False):

@@ -12,6 +12,8 @@ For the report, `valid_answers` also finds out what a wrong read could have retu
 
 Each question is answered by a search for a valid order. A search that runs out of budget only leaves the counterexample
 larger.
+
+Reports also draw the order that a search found. `order_of` rebuilds it from what the search recorded.
 """
 
 from collections import defaultdict
@@ -102,6 +104,23 @@ def linearization_of(steps: list[Step], model: Model) -> Linearization:
     plan = SearchPlan(steps, model)
     result = search_plan(plan, MAX_CONFIGURATIONS)
     return order_of(plan, result.trail) if result.is_linearizable else []
+
+
+def order_of(plan: SearchPlan, trail: Trail) -> Linearization:
+    """Expand a trail into a linearization. Steps without an answer are left out if they had no effect.
+
+    The search moves from one *return point* to the next, the moments at which an operation returns. At each it may
+    choose updates that take effect. To save time and memory it records only these choices, as its *trail*. It leaves
+    two things implicit, and the replay fills them in:
+
+    - A read takes effect as soon as it fits the state.
+    - A *blind* update, such as a write, sets the state whatever it was before. So it may *hide* other pending blind
+      updates: they took effect just before it, and no read saw them.
+
+    For example, if `write 1` and `write 2` overlap and a read then returns 2, the trail may have only `write 2`. The
+    linearization is `write 1`, `write 2`, `read 2`.
+    """
+    return _Replay(plan).run(_choices_in(trail))
 
 
 def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
@@ -203,23 +222,7 @@ def _invocation_row(step: Step) -> int:
     return step.invocation_row
 
 
-# Turns the result of a successful search into a linearization: the order in which the operations took effect.
-#
-# Reports draw this order. The search moves from one *return point* to the next, the moments at which an operation
-# returns. At each it may choose updates that take effect. To save time and memory it records only these choices, as its
-# *trail*. It leaves two things implicit, and the replay fills them in:
-#
-# - A read takes effect as soon as it fits the state.
-# - A *blind* update, such as a write, sets the state whatever it was before. So it may *hide* other pending blind
-#   updates: they took effect just before it, and no read saw them.
-#
-# For example, if `write 1` and `write 2` overlap and a read then returns 2, the trail may have only `write 2`. The
-# linearization is `write 1`, `write 2`, `read 2`.
-
-
-def order_of(plan: SearchPlan, trail: Trail) -> Linearization:
-    """Expand a trail into a linearization. Steps without an answer are left out if they had no effect."""
-    return _Replay(plan).run(_choices_in(trail))
+# The replay of a trail.
 
 
 class _Choice(NamedTuple):

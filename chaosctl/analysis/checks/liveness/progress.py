@@ -4,7 +4,7 @@ Other checks look for wrong answers, which a dead system never gives. This one f
 
     n1 exits with status 1, although no fault killed it
     n1 restarts after a crash, and hangs before it answers `init`, the first message to every node
-    n1 serves writes until its database restarts, and never reconnects (see below)
+    n1 serves writes until its database restarts, and never reconnects (see `find_outage`)
     a simulated n1 reads a request, and neither answers nor refuses it (see `ignored_requests`)
 """
 
@@ -40,6 +40,14 @@ from chaosctl.support.errors import USER_ERROR_PREFIX
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MAX_SHOWN_EXITS = 6
+
+MAX_SHOWN_OPERATIONS = 6
+
+MIN_LOSSY_ATTEMPTS = 30
+"""On a network that always loses messages, fewer attempts in a row may all fail by chance."""
+
+MAX_TIMEOUT_SHARE = 0.1
+"""If a larger share of operations times out before the first fault, the service is overloaded."""
 
 
 class Progress:
@@ -142,31 +150,23 @@ def _exit_evidence(event: Exited) -> Evidence:
     return timed_evidence(f"{event.node} {how_it_ended}", event.time, f" with status {event.status}{error}")
 
 
-# Decides whether the system or the experiment is to blame for an outage that outlasts the faults.
-#
-# After the last fault, the runner waits up to `recovery_timeout` for every node to serve again. If it gives up, it
-# records the event `NotRecovered`. Say that writes through n1 still time out then. The check `progress` reports:
-#
-#     the rest of the run shows                       result
-#     answers usually took over half the timeout      unknown: raise the timeout
-#     many requests timed out before any fault        unknown: lower the rate
-#     no sign that a healthy system serves writes     unknown
-#     no write ever got an answer                     unknown, and marked as a possible bug
-#     few attempts on a network that loses messages   unknown, and marked as a possible bug
-#     none of these                                   overdue: it fails if the system had enough time to recover
-
-
-MAX_SHOWN_OPERATIONS = 6
-
-MIN_LOSSY_ATTEMPTS = 30
-"""On a network that always loses messages, fewer attempts in a row may all fail by chance."""
-
-MAX_TIMEOUT_SHARE = 0.1
-"""If a larger share of operations times out before the first fault, the service is overloaded."""
+# An outage that outlasts the faults: is the system or the experiment to blame?
 
 
 def find_outage(recording: Recording) -> CheckResult | None:
-    """Judge the operations that still failed when the runner gave up waiting. Return None if the system recovered."""
+    """Judge the operations that still failed when the runner gave up waiting. Return None if the system recovered.
+
+    After the last fault, the runner waits up to `recovery_timeout` for every node to serve again. If it gives up, it
+    records the event `NotRecovered`. Say that writes through n1 still time out then. The result is:
+
+        the rest of the run shows                       result
+        answers usually took over half the timeout      unknown: raise the timeout
+        many requests timed out before any fault        unknown: lower the rate
+        no sign that a healthy system serves writes     unknown
+        no write ever got an answer                     unknown, and marked as a possible bug
+        few attempts on a network that loses messages   unknown, and marked as a possible bug
+        none of these                                   overdue: it fails if the system had enough time to recover
+    """
     events = events_of(recording, NotRecovered)
     if not events:
         return None

@@ -12,6 +12,13 @@ of -5:
     there is no such transfer                violation
 
 Nothing needs subtracting if one answer has all accounts: the audit of a full replica, or a read in Jepsen's bank test.
+
+`no-overdraft` looks in two places. An audit shows a negative balance directly. But an overdraft may be over before the
+next audit. So if the nodes report their commits, the check also replays them:
+
+    a0 opens with 10
+    commit a0 -15    violation: a0 holds -5
+    commit a0 +20    an audit now finds 15
 """
 
 from collections import Counter
@@ -79,6 +86,25 @@ class Conservation:
         if is_replicated:
             return _judge_replicas(audits, sum(opening.values()))
         return _judge_shards(recording, audits, opening)
+
+
+class NoOverdraft:
+    """No account balance is ever below zero."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs = ()
+
+    def judge(self, recording: Recording) -> CheckResult:
+        audits = [call for call in calls_of(recording, "audit") if call.result is not None]
+        if not audits:  # In Jepsen's bank test, every read returns all balances.
+            audits = balance_reads(recording)
+        if overdraft := _find_audited_overdraft(audits) or _find_committed_overdraft(recording):
+            return overdraft
+
+        commit_count = sum(map(len, commits_by_node(recording).values()))
+        if not audits and not commit_count:
+            return too_few_operations(recording, "No audit succeeded, and no node committed a transaction.")
+        return passed("No account balance fell below zero.", audits=len(audits), commits=commit_count)
 
 
 def _judge_reads(recording: Recording) -> CheckResult:
@@ -224,33 +250,7 @@ def _audited_change_by_gid(replays: list[Replay], unit: str) -> Counter[str]:
     return change_by_gid
 
 
-# The check `no-overdraft`: transfers between accounts never leave a balance below zero.
-#
-# It looks in two places. An audit shows a negative balance directly. But an overdraft may be over before the next
-# audit. So if the nodes report their commits, the check also replays them:
-#
-#     a0 opens with 10
-#     commit a0 -15    violation: a0 holds -5
-#     commit a0 +20    an audit now finds 15
-
-
-class NoOverdraft:
-    """No account balance is ever below zero."""
-
-    rank: ClassVar[Rank] = Rank.DATA
-    needs = ()
-
-    def judge(self, recording: Recording) -> CheckResult:
-        audits = [call for call in calls_of(recording, "audit") if call.result is not None]
-        if not audits:  # In Jepsen's bank test, every read returns all balances.
-            audits = balance_reads(recording)
-        if overdraft := _find_audited_overdraft(audits) or _find_committed_overdraft(recording):
-            return overdraft
-
-        commit_count = sum(map(len, commits_by_node(recording).values()))
-        if not audits and not commit_count:
-            return too_few_operations(recording, "No audit succeeded, and no node committed a transaction.")
-        return passed("No account balance fell below zero.", audits=len(audits), commits=commit_count)
+# Balances below zero.
 
 
 def _find_audited_overdraft(audits: list[Call]) -> CheckResult | None:

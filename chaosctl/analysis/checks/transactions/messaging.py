@@ -7,7 +7,18 @@ For example, a broker acknowledges a message that it has only in memory, and cra
 so the consumer never receives it. That fails `acknowledged-messages`, even if a reconciler later repairs the transfer
 that the message carried.
 
-Both checks look at the end of the grace period. A message that has not arrived by then is overdue.
+A message that has not arrived by the end of the grace period is overdue.
+
+A *reconciler* compares the records of the nodes, and repairs each *discrepancy*, such as a credit that is missing.
+`reconciles-exactly` requires that it finds all damage, invents none, and repairs each once. The check knows which
+discrepancies are real, because they have only two causes:
+
+- A fault damaged a record on purpose. The reconciler must report this.
+- The message broker lost a message that it had acknowledged. The reconciler may report this.
+
+A report of anything else is a violation, since its repair would move money that was never missing. Damage without a
+report is overdue. If a crash erased a disk, the check no longer knows which records are damaged, so neither kind of
+finding fails it.
 """
 
 from operator import attrgetter
@@ -114,6 +125,47 @@ class AcknowledgedMessages:
         return _judge_waiting_messages(recording, messages, waiting, counts)
 
 
+class ReconcilesExactly:
+    """The reconciler reports exactly the damage that was done, and repairs it once."""
+
+    needs = (Reported("committed"), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        injected = _first_events(recording, Damaged)
+        reported = _first_events(recording, DiscrepancyFound)
+        real = injected.keys() | _lost_by_broker(recording)
+        cutoff_ns = settled_by_ns(recording)  # The reconciler may not have had time to find later damage.
+        missed = [event for key, event in injected.items() if key not in reported and event.time <= cutoff_ns]
+        invented = [event for key, event in reported.items() if key not in real]
+        counts = {"injected": len(injected), "found": len(reported), "missed": len(missed), "false": len(invented)}
+
+        if repair := _find_second_repair(recording):
+            evidence = event_evidence(repair, f"repaired {repair.subject}")
+            return violated(f"{repair.subject} was repaired twice.", evidence, **counts)
+        if invented:
+            certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
+            event = (certain or invented)[0]
+            report = f"reported {event.subject}"
+            why = f"{event.node} {report}, but there was no error."
+            finding = violated(why, event_evidence(event, report), **counts)
+            finding = untested_if_disk_lost(recording, finding)
+            return finding if certain else suspected_on_busy_machine(finding, recording)
+        if missed:
+            why = f"No node reported {missed[0].subject}."
+            evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
+            finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
+            return untested_if_disk_lost(recording, finding)
+
+        if injected:
+            return passed("Nodes reported every injected error, and no other.", **counts)
+        if reported:
+            return passed("Nodes reported every message that the broker lost.", **counts)
+        return passed("There was no error, and none was reported.", **counts)
+
+
+# Messages that have not arrived.
+
+
 def _judge_waiting_messages(
     recording: Recording,
     messages: list[AcknowledgedMessage],
@@ -197,55 +249,7 @@ def _broker_text(recording: Recording) -> str:
     return "the broker"
 
 
-# The check `reconciles-exactly`: a reconciler finds all damage, invents none, and repairs each once.
-#
-# A *reconciler* compares the records of the nodes, and repairs each *discrepancy*, such as a credit that is missing.
-# The check knows which discrepancies are real, because they have only two causes:
-#
-# - A fault damaged a record on purpose. The reconciler must report this.
-# - The message broker lost a message that it had acknowledged. The reconciler may report this.
-#
-# A report of anything else is a violation, since its repair would move money that was never missing. Damage without a
-# report is overdue. If a crash erased a disk, the check no longer knows which records are damaged, so neither kind of
-# finding fails it.
-
-
-class ReconcilesExactly:
-    """The reconciler reports exactly the damage that was done, and repairs it once."""
-
-    needs = (Reported("committed"), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        injected = _first_events(recording, Damaged)
-        reported = _first_events(recording, DiscrepancyFound)
-        real = injected.keys() | _lost_by_broker(recording)
-        cutoff_ns = settled_by_ns(recording)  # The reconciler may not have had time to find later damage.
-        missed = [event for key, event in injected.items() if key not in reported and event.time <= cutoff_ns]
-        invented = [event for key, event in reported.items() if key not in real]
-        counts = {"injected": len(injected), "found": len(reported), "missed": len(missed), "false": len(invented)}
-
-        if repair := _find_second_repair(recording):
-            evidence = event_evidence(repair, f"repaired {repair.subject}")
-            return violated(f"{repair.subject} was repaired twice.", evidence, **counts)
-        if invented:
-            certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
-            event = (certain or invented)[0]
-            report = f"reported {event.subject}"
-            why = f"{event.node} {report}, but there was no error."
-            finding = violated(why, event_evidence(event, report), **counts)
-            finding = untested_if_disk_lost(recording, finding)
-            return finding if certain else suspected_on_busy_machine(finding, recording)
-        if missed:
-            why = f"No node reported {missed[0].subject}."
-            evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
-            finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
-            return untested_if_disk_lost(recording, finding)
-
-        if injected:
-            return passed("Nodes reported every injected error, and no other.", **counts)
-        if reported:
-            return passed("Nodes reported every message that the broker lost.", **counts)
-        return passed("There was no error, and none was reported.", **counts)
+# Discrepancies and their repairs.
 
 
 class _Discrepancy(NamedTuple):

@@ -12,6 +12,15 @@ A *storefront* takes orders, and a *stock* holds units of items. Each order must
     filled     yes     yes        settled
     filled     yes     no         overdue: the charge may still come
     refused    no      yes        violation
+
+`soft-state-bounded` lets a shop show an outdated stock level, but only for a limited time. Storefronts answer `browse`
+from a cache whose entries live for the option `expiry`. This is the "soft state" of BASE (D. Pritchett, "BASE: An ACID
+Alternative", 2008). Each stock reports when its level changes, so the check knows the true level at every moment. An
+answer to `browse` names an item and the units `left` in each stock. With an expiry of 1 s:
+
+    2.0 s    a stock goes from 5 units to 4
+    2.5 s    a storefront shows 5    allowed
+    3.5 s    a storefront shows 5    violation
 """
 
 from collections import Counter
@@ -35,6 +44,9 @@ from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, most_s
 from chaosctl.support.units import NS_PER_S
 
 FINAL_READS = ("books", "sales", "charges")
+
+CLOCK_DRIFT_FACTOR = 1.1
+"""The pattern allows clocks to drift by 10 %, so cached stock levels may outlive their `expiry` by this factor."""
 
 
 class OrdersKept:
@@ -114,6 +126,41 @@ class NeverOversold:
                 why = f"{count} units of item {item} were sold, but only {units} existed."
                 return violated(why, *_sales_evidence(sales, item), oversold=count - units)
         return passed("No more units were sold than existed.", sold=len(sales))
+
+
+class SoftStateBounded:
+    """Stock that a customer saw was correct at some moment within the allowed age."""
+
+    needs = (Reported("stocked"), Succeeded("browse"))
+
+    def judge(self, recording: Recording) -> CheckResult:
+        expiry_s = recording.info.options.get("expiry")
+        if not isinstance(expiry_s, int | float):
+            return not_applicable(recording, "The allowed age (expiry) is not declared.")
+        max_age_ns = round(expiry_s * CLOCK_DRIFT_FACTOR * NS_PER_S)
+        all_levels = stock_levels(recording)
+        answers = successful_calls(recording, "browse")
+
+        suspicion = None  # A finding that a busy machine can explain. It is the result only if no certain one follows.
+        for call in answers:
+            item = call.result["item"]
+            # The storefront read its cache at some moment of the call, and the entry was at most `max_age_ns` old.
+            start_ns = call.invoked.time - max_age_ns
+            end_ns = call.last.time
+            for stock, units in call.result["left"].items():
+                levels = all_levels.get((stock, item), [])
+                if had_level(levels, units, start_ns, end_ns):
+                    continue
+
+                finding = _report_outdated_level(call, stock, levels, expiry_s, len(answers))
+
+                # On a busy machine, the runner records events late, so the true level may have changed at another time.
+                # The finding is certain only if it also holds in an interval that is wider by the measured delays.
+                margin_ns = time_lost_ns(recording, start_ns, end_ns)
+                if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
+                    return finding
+                suspicion = suspected_on_busy_machine(finding, recording)
+        return suspicion or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
 
 
 # Sales and charges.
@@ -269,55 +316,7 @@ def _sold_out_ns(levels: list[StockLevel]) -> int:
     return min((level.event.time for level in levels if level.event.left <= 0), default=END_OF_TIME)
 
 
-# The check `soft-state-bounded`: a shop may show customers an outdated stock level, but only for a limited time.
-#
-# Storefronts answer `browse` from a cache whose entries live for the option `expiry`. This is the "soft state" of BASE
-# (D. Pritchett, "BASE: An ACID Alternative", 2008). Each stock reports when its level changes, so the check knows the
-# true level at every moment. An answer to `browse` names an item and the units `left` in each stock.
-# With an expiry of 1 s:
-#
-#     2.0 s    a stock goes from 5 units to 4
-#     2.5 s    a storefront shows 5    allowed
-#     3.5 s    a storefront shows 5    violation
-
-
-CLOCK_DRIFT_FACTOR = 1.1
-"""The pattern allows clocks to drift by 10 %, so cached stock levels may outlive their `expiry` by this factor."""
-
-
-class SoftStateBounded:
-    """Stock that a customer saw was correct at some moment within the allowed age."""
-
-    needs = (Reported("stocked"), Succeeded("browse"))
-
-    def judge(self, recording: Recording) -> CheckResult:
-        expiry_s = recording.info.options.get("expiry")
-        if not isinstance(expiry_s, int | float):
-            return not_applicable(recording, "The allowed age (expiry) is not declared.")
-        max_age_ns = round(expiry_s * CLOCK_DRIFT_FACTOR * NS_PER_S)
-        all_levels = stock_levels(recording)
-        answers = successful_calls(recording, "browse")
-
-        suspicion = None  # A finding that a busy machine can explain. It is the result only if no certain one follows.
-        for call in answers:
-            item = call.result["item"]
-            # The storefront read its cache at some moment of the call, and the entry was at most `max_age_ns` old.
-            start_ns = call.invoked.time - max_age_ns
-            end_ns = call.last.time
-            for stock, units in call.result["left"].items():
-                levels = all_levels.get((stock, item), [])
-                if had_level(levels, units, start_ns, end_ns):
-                    continue
-
-                finding = _report_outdated_level(call, stock, levels, expiry_s, len(answers))
-
-                # On a busy machine, the runner records events late, so the true level may have changed at another time.
-                # The finding is certain only if it also holds in an interval that is wider by the measured delays.
-                margin_ns = time_lost_ns(recording, start_ns, end_ns)
-                if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
-                    return finding
-                suspicion = suspected_on_busy_machine(finding, recording)
-        return suspicion or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
+# Outdated stock levels.
 
 
 def _report_outdated_level(

@@ -1,7 +1,11 @@
-"""Events of Paxos, replicated logs and elections, as checks and metrics read them.
+"""Events of Paxos, replicated logs, elections, leases and failure detectors, as checks and metrics read them.
 
 The names follow Lamport's "Paxos Made Simple" and the Raft paper. A *slot* is a position in the log of Multi-Paxos.
 A protocol that chooses only one value may omit `slot`. A *term* is the period of one leader in Raft.
+
+A *lease* makes a node the leader for a limited time, and *grantors* are the nodes that vote on it. Each lease has a
+growing number, its *fencing token*. The holder sends the token with each write, so that a shared resource can refuse
+the writes of an earlier holder.
 
 Each class reads the recorded events that have its name in snake case, or its `tag`.
 """
@@ -144,13 +148,6 @@ class LeadsWith(RecordedEvent):
 
     def _count_runs_up_to(self, index: int) -> int:
         return bisect_right(self.terms, index, key=itemgetter(0))
-
-
-# Events of elections, leases, fencing and failure detectors, as checks and metrics read them.
-#
-# A *term* numbers the elections, and should have at most one leader. A *lease* makes a node the leader for a limited
-# time, and *grantors* are the nodes that vote on it. Each lease has a growing number, its *fencing token*. The holder
-# sends the token with each write, so that a shared resource can refuse the writes of an earlier holder.
 
 
 # Elections.

@@ -10,6 +10,10 @@ These fields mean the same in every document:
 - `expected`: the verdict that the experiment file expects.
 - `violates`: the checks and thresholds that failed. `why` is the reason for the verdict.
 - `wall_s`: the real time that the command took.
+
+`explore` of an application differs. All its trials are part of one run, and it writes explore.json into that run's
+folder. Trials that go wrong in the same way form one `Finding`. The search then repeats such a trial alone, to see
+whether it goes wrong again.
 """
 
 from collections.abc import Iterable
@@ -302,12 +306,7 @@ class ShrinkDocument(TypedDict):
     """The smallest experiment."""
 
 
-# The schema and the reader of explore.json: what `chaosctl explore` found in a user's application.
-#
-# All trials are part of one run, and the file is in that run's folder. Trials that go wrong in the same way form one
-# `Finding`. The search then repeats such a trial alone, to see whether it goes wrong again.
-#
-# `search/application/` writes the file, and reports read it.
+# explore of an application: one run with many trials.
 
 
 EXPLORATION_FILE = "explore.json"

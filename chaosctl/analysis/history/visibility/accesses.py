@@ -1,8 +1,18 @@
-"""Writes and reads in a form that all data types share, and the signs of a loss. They have the order of the history.
+"""Writes and reads in a form that all data types share, and the signs that a write is lost.
 
 Take a set whose client adds 1, gets a successful answer (the write is *acknowledged*), and then reads []. That gives a
 `Write` of 1, and a `Read` with this write in `missed`. A `Visibility` has all writes and reads of a run, and says which
 writes are lost for good. The functions below are the steps that several data types need to build one.
+"Before" and "after" refer to the order of the history.
+
+A missed write alone proves no loss, because the write may still be on its way to that node. There are two signs of a
+loss:
+
+- A final read misses the write.
+- The write was *rolled back*: after a crash, reads miss it on every node, and none returns it again. This sign finds
+  losses that a final read cannot show, for example because a later write has replaced the value.
+
+If a node answers no final read, we cannot know what it holds. `unread_nodes` names these nodes.
 """
 
 from bisect import bisect_left
@@ -159,16 +169,7 @@ def hashable_set(values: list[Any]) -> set[Hashable]:
     return {hashable(value) for value in values}
 
 
-# The signs that a write is lost and not merely late, for all data types.
-#
-# A read *misses* a write that was acknowledged before the read began and that it does not show. That alone proves no
-# loss, because the write may still be on its way to that node. There are two signs of a loss:
-#
-# - A final read misses the write.
-# - The write was *rolled back*: after a crash, reads miss it on every node, and none returns it again. This sign finds
-#   losses that a final read cannot show, for example because a later write has replaced the value.
-#
-# If a node answers no final read, we cannot know what it holds. `unread_nodes` names these nodes.
+# The signs of a loss.
 
 
 def missed_by_final_reads(reads: list[Read]) -> set[Write]:
