@@ -4,8 +4,9 @@ A result is that of one run, or of a search. A search is a command that makes ma
 or `shrink`. Reports only show a verdict, and never decide one.
 
 - `story`, `facts`, `evidence` and `summary` decide what the report of a run says.
-- `terminal`, `screen`, `markdown`, `junit` and `html` lay that out.
-- Each module named `*_text` describes one search, or one kind of thing such as a fault.
+- `sequence/` draws its sequence diagram.
+- `terminal/`, `ci/` and `html/` lay all that out.
+- `searches/` describes the result of each search.
 
 The tested programs write part of the text, so it may contain terminal escapes. All such text passes through
 `chaosctl.support.text.printable`, which escapes control characters and limits the length.

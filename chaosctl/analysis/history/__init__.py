@@ -5,8 +5,9 @@
 
 All that the runner observes becomes rows of the run's logs, and a `Recording` holds these rows.
 
-- Rows and files: `records` defines the rows, and `folder` the files that hold them.
-- Schemas of results: `findings`, `measurements` and `search_documents`.
-- Most other modules derive facts that checks, metrics and reports share, such as which node led (`leadership`) or was
+- `records` defines the rows, and `event_types/` the fields of each event.
+- `files/` has the run folder: its layout (`folder`), its writer (`recorder`), its reader (`stored_run`), and the
+  schemas of results.
+- The other modules derive facts that checks, metrics and reports share, such as which node led (`leadership`) or was
   down (`downtimes`). Start with `calls` for the clients' operations, and `events` for what happened in the nodes.
 """

@@ -3,9 +3,8 @@
 Start reading at `decide`, which uses the other modules:
 
 - `result`: the four results that a check can report.
-- `needs`: whether a recording has what a check requires.
 - `liveness`: whether the system had enough time for something that has not happened yet.
-- `thresholds`: whether the metrics meet the limits in the experiment file.
+- `thresholds`: whether the metrics meet the thresholds in the experiment file.
 - `coverage` and `steady_state`: whether the run tested anything.
 - `machine`: whether a busy machine disturbed the run.
 - `advice`: what the user can change to turn an unknown result into a verdict.

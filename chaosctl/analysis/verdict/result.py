@@ -8,7 +8,7 @@
 `violated` is about safety and `overdue` about liveness: B. Alpern and F. Schneider, "Defining Liveness" (1985). One
 check can report either. `verdict.liveness` later makes an overdue result unknown if the system had too little time.
 
-The types are defined in `history.findings`, because verdict.json stores them as they are.
+The types are defined in `history.files.findings`, because verdict.json stores them as they are.
 """
 
 import math

@@ -1,6 +1,6 @@
 """The headline, paragraphs and tables that open the report of a run in a terminal.
 
-`terminal.py` prints them all in the full report, and `screen.py` as many as fit one screen.
+`full.py` prints them all in the full report, and `screen.py` as many as fit one screen.
 
 Everything is Rich `Text`, never markup, so brackets in a node's output are not interpreted. Colour always comes with a
 symbol or word that says the same.

@@ -36,7 +36,7 @@ Value = TypeVar("Value")
 
 
 class Traffic:
-    """Implements `linux.tcp_proxy.Labeller`. `observers` see each message before it is routed."""
+    """Implements `linux.carrier.Labeller`. `observers` see each message before it is routed."""
 
     def __init__(self, system: SystemTable, journal: Journal, new_message_id: Callable[[], int]) -> None:
         self.observers: list[Callable[[LabelledMessage], None]] = []
@@ -118,7 +118,7 @@ class Traffic:
 
 
 class Connection:
-    """Implements `linux.tcp_proxy.LabelledConnection`."""
+    """Implements `linux.carrier.LabelledConnection`."""
 
     def __init__(self, traffic: Traffic, decoder: Decoder, number: int, clients: Sequence[str], server: str) -> None:
         self._traffic = traffic

@@ -1,4 +1,4 @@
-"""A software switch that forwards IP packets between the nodes' namespaces, with the delays and faults of `network/`.
+"""A software switch that forwards IP packets between the nodes' namespaces, as `faults/network/` decides.
 
 It runs in its own process, because one Python process is too slow for both the runner and every packet. The runner's
 `PacketNetwork` controls it through a pipe:

@@ -1,4 +1,4 @@
-"""Forwards one connection of the TCP proxy, with the delays and faults of `network/`.
+"""Forwards one connection of the TCP proxy, with the delays and faults of `faults/network/`.
 
 Each direction is a `Pipe`. It cuts the sender's bytes into segments, asks the network when each arrives, and hands them
 to the receiver at that time:
