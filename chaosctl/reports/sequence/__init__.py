@@ -7,7 +7,8 @@
     0.203 s  │           │◄─vote yes───┤
     0.204 s  │           ✗ crash       │
 
-`nodes` and `request` choose the steps, `diagram` reduces them to a few rows, and `text` and `html.sequence` draw these.
+`scene` chooses the part of a run on nodes, and `nodes` turns it into steps. For an application, `request` does both.
+`diagram` reduces the steps to a few rows, and `text` and `html.sequence` draw these.
 """
 
 from dataclasses import replace

@@ -1,0 +1,208 @@
+"""Chooses the *scene*: the part of a run on nodes that its sequence diagram shows.
+
+For a failure, that is the faults that led to it, the operations and events of the evidence, and the violation.
+Otherwise it is the first fault and the recovery. Of the many operations in that time it follows a few: the one that the
+fault hit, those of the evidence, and the first that was served again.
+
+A *thread* is an operation with all that it caused, and the *background* is what nodes did on their own (threads.py).
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.reports.sequence.faults import MAX_TRIGGER_NS
+from chaosctl.reports.sequence.threads import Emitted, Entry, Sent, entries_between
+from chaosctl.support.units import NS_PER_MS
+
+MAX_FINDINGS = 4
+
+MAX_FAULTS = 5
+
+MAX_SCRIPTED_CALLS = 6
+"""A run with no more operations than this is shown with all of them."""
+
+MARGIN_NS = 500 * NS_PER_MS
+"""How long before a scene the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
+
+MAX_OVERDUE_NS = 50 * NS_PER_MS
+"""An operation that was due even earlier before a fault has failed for another reason."""
+
+
+@dataclass
+class Scene:
+    """The part of a run that a diagram shows."""
+
+    start_ns: int
+    end_ns: int
+    """The background is shown between these times. Operations and evidence may lie outside."""
+    faults: list[FaultPeriod]
+    calls: dict[int, Call] = field(default_factory=dict)
+    """The operations to follow, by the index of their invocation."""
+    evidence_calls: set[int] = field(default_factory=set)
+    evidence_events: set[str] = field(default_factory=set)
+    evidence_messages: set[int] = field(default_factory=set)
+    last_ns: int = 0
+    """The time of the last evidence."""
+    threads: set[int] = field(default_factory=set)
+    """The threads whose messages and events are shown."""
+    entries: Sequence[Entry] = ()
+    """All that the logs have in and around the scene."""
+
+    def follow(self, calls: Iterable[Call]) -> None:
+        self.calls |= {call.invoked.index: call for call in calls}
+
+
+def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
+    """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
+    phases = Phases.of(recording)
+    scene = _scene_of_failure(recording, phases, failed) if failed else _scene_of_first_fault(recording, phases)
+    workload = workload_calls(recording)
+    is_short = len(workload) <= MAX_SCRIPTED_CALLS
+    if is_short:
+        scene.follow(workload)
+        scene.start_ns = 0
+    first_ns = min([scene.start_ns, *(call.invoked.time for call in scene.calls.values())])
+    last_ns = max([scene.end_ns + 2 * MARGIN_NS, scene.last_ns, *(call.ended_ns for call in scene.calls.values())])
+    entries = entries_between(recording, first_ns - MARGIN_NS, last_ns)
+
+    hit = _hit_thread(entries, scene) if scene.faults else _thread_with_a_loss(entries, workload)
+    if hit and not failed and not is_short:
+        scene.calls.clear()  # The operation that was hit replaces the ordinary one that a run without faults shows.
+    threads = {*hit, *_evidence_threads(entries, scene)}
+    scene.follow(call for call in workload if call.invoked.index in threads)
+    if scene.faults and not hit:
+        scene.follow(_calls_of_outage(recording, scene))
+    # How a node answered a final read does not explain what it answered.
+    threads.update(index for index, call in scene.calls.items() if not call.invoked.final)
+
+    return replace(scene, entries=entries, threads=threads)
+
+
+def _scene_of_first_fault(recording: Recording, phases: Phases) -> Scene:
+    calls = workload_calls(recording)
+    is_short = len(calls) <= MAX_SCRIPTED_CALLS
+    faults = list(phases.faults[: MAX_FAULTS if is_short else 1])
+    if not faults:
+        first_served = [call for call in calls if call.is_answered][:1]
+        followed = calls if is_short else (first_served or calls[:1])
+        end_ns = max((call.ended_ns for call in followed), default=MARGIN_NS)
+        return Scene(0, end_ns, faults, {call.invoked.index: call for call in followed})
+
+    end_ns = max(fault.end_ns for fault in faults)
+    next_start_ns = [fault.start_ns - 1 for fault in phases.faults if fault.start_ns > end_ns][:1]
+    return Scene(faults[0].start_ns, min([end_ns + MARGIN_NS, *next_start_ns]), faults)
+
+
+def _scene_of_failure(recording: Recording, phases: Phases, check: CheckResult) -> Scene:
+    calls = _cited_calls(recording, check)
+    times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
+    times_ns += [row.time for call in calls for row in call.rows]
+    early_ns = [time_ns for time_ns in times_ns if time_ns < phases.end_ns]
+    first_ns, decisive_ns = min(early_ns, default=0), max(early_ns, default=phases.end_ns)
+    # Final reads only reveal damage, and what is overdue is only missed at the end. The next fault may be to blame.
+    is_seen_at_the_end = len(early_ns) < len(times_ns) or not times_ns or check.overdue is not None
+
+    faults = _faults_to_blame(phases, check, first_ns, decisive_ns, is_seen_at_the_end=is_seen_at_the_end)
+
+    ends_ns = [fault.end_ns + MARGIN_NS for fault in faults if is_seen_at_the_end]
+    # A fault that is active from time 0 is a condition of the whole run, and does not begin the scene.
+    starts_ns = [fault.start_ns for fault in faults if fault.start_ns > 0]
+    return Scene(
+        start_ns=min(starts_ns, default=0) if faults else first_ns,
+        end_ns=max([decisive_ns, *ends_ns]),
+        faults=faults,
+        calls={call.invoked.index: call for call in calls},
+        evidence_calls={call.invoked.index for call in calls},
+        evidence_events={event for finding in check.evidence[:MAX_FINDINGS] for event in finding.events[:2]},
+        evidence_messages={number for finding in check.evidence[:MAX_FINDINGS] for number in finding.messages[:2]},
+        last_ns=max(times_ns, default=0),
+    )
+
+
+def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
+    """Return the few operations of the evidence that explain a failure best."""
+    by_row = {row.index: call for call in calls_of(recording) for row in call.rows}
+    cited_lists = [finding.operations for finding in check.evidence if finding.operations]
+    cited: list[int] = []
+    if check.contradiction is not None:
+        # The impossible answer, and the write that it missed or else the operations that rule it out.
+        missed = check.contradiction.missed
+        cited = [*(check.contradiction.involved[-3:] if missed is None else [missed]), check.contradiction.stuck]
+    elif cited_lists:
+        # Findings of one check are much alike. The first shows the damage, and the last often how it was noticed.
+        direct = (rows for rows in cited_lists if rows[0] in by_row and _went_to_leader(recording, by_row[rows[0]]))
+        cited = [*next(direct, cited_lists[0])[:2], cited_lists[-1][-1]]
+    return [by_row[index] for index in cited if index in by_row]
+
+
+def _faults_to_blame(
+    phases: Phases, check: CheckResult, first_ns: int, decisive_ns: int, *, is_seen_at_the_end: bool
+) -> list[FaultPeriod]:
+    """Return the likeliest causes of a failure whose evidence lies between two times."""
+    occurrences = {occurrence for finding in check.evidence for occurrence in finding.faults}
+    named = [fault for fault in phases.faults if fault.row.occurrence in occurrences]
+    begun = [fault for fault in phases.faults if fault.start_ns <= decisive_ns]
+    active = [fault for fault in begun if fault.end_ns >= first_ns]
+    following = phases.faults[len(begun) :][:1] if is_seen_at_the_end else ()
+    return list(named or active or following or begun[-1:])[-MAX_FAULTS:]
+
+
+def _went_to_leader(recording: Recording, call: Call) -> bool:
+    """Return whether a client asked a leader. Such an operation needs no forwarding, and so fewer rows."""
+    terms = [term for term in terms_of(recording) if term.node == call.invoked.node]
+    return any(term.start_ns <= call.invoked.time < term.end_ns for term in terms)
+
+
+def _calls_of_outage(recording: Recording, scene: Scene) -> list[Call]:
+    """Return the first operation that the faults left unserved, and the first that shows the recovery."""
+    during = [
+        call for call in workload_calls(recording) if scene.start_ns <= call.ended_ns and call.due_ns <= scene.end_ns
+    ]
+    unserved = [call for call in during if not call.is_in_time and call.due_ns > scene.start_ns - MAX_OVERDUE_NS][:1]
+    takeover = next((term for term in terms_of(recording) if scene.start_ns < term.start_ns <= scene.end_ns), None)
+    if takeover is not None:
+        since_ns, node = takeover.start_ns, takeover.node
+    elif scene.evidence_calls or scene.evidence_events:
+        return []
+    else:
+        since_ns, node = (unserved[0].due_ns, unserved[0].invoked.node) if unserved else (scene.start_ns, "")
+    served = [call for call in during if call.due_ns > since_ns and call.outcome == "ok"]
+    # An operation with an argument usually changes something, and so shows more than a read.
+    served = sorted(served[:20], key=lambda call: (call.invoked.node != node, call.invoked.value is None))
+    return served[:1] if scene.last_ns else unserved + served[:1]
+
+
+def _hit_thread(entries: Sequence[Entry], scene: Scene) -> list[int]:
+    """Return the first thread that a fault aimed at, if any: by a point, a message, or an operator's command."""
+    events = [entry for entry in entries if isinstance(entry, Emitted)]
+    at_points = [event.thread for event in events if event.row.event == "point_reached"]
+    occurrences = {fault.row.occurrence for fault in scene.faults if "match" in fault.row.details}
+    on_links = [entry.thread for entry in entries if isinstance(entry, Sent) and entry.faults & occurrences]
+    commands = [fault for fault in scene.faults if fault.row.kind == "operator"]
+    commanded = [
+        event.thread
+        for event in events
+        for fault in commands
+        if "gid" in event.row.fields
+        and event.row.node in fault.row.targets
+        and 0 <= event.row.time - fault.start_ns <= MAX_TRIGGER_NS
+    ]
+    return [thread for thread in at_points + on_links + commanded if thread is not None][:1]
+
+
+def _thread_with_a_loss(entries: Sequence[Entry], calls: Sequence[Call]) -> list[int]:
+    """Return the first operation that succeeded although the network lost one of its messages, if there is one."""
+    successes = {call.invoked.index for call in calls if call.outcome == "ok"}
+    threads = [entry.thread for entry in entries if isinstance(entry, Sent) and entry.lost_because == "loss"]
+    return [thread for thread in threads if thread in successes][:1]
+
+
+def _evidence_threads(entries: Sequence[Entry], scene: Scene) -> list[int]:
+    """Return the first two threads that caused an event of the evidence."""
+    events = [entry for entry in entries if isinstance(entry, Emitted) and entry.row.id in scene.evidence_events]
+    return list(dict.fromkeys(event.thread for event in events if event.thread is not None))[:2]
