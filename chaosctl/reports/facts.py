@@ -22,6 +22,7 @@ from chaosctl.analysis.history.event_types.runner import Exited, Started
 from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import known_until_ns, leader_at, terms_of
+from chaosctl.analysis.history.phases import Side
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.analysis.metrics.consistency import lost_writes
@@ -41,6 +42,9 @@ LEFT_OUT = "..."
 
 MIN_OUTAGE_S = 0.05
 """Shorter outages are not listed."""
+
+FULL_OUTAGE_WEIGHT = 1.5
+"""An outage of one kind of operation must be over this many times as long as one of all kinds to take its line."""
 
 
 class Fact(NamedTuple):
@@ -149,23 +153,9 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
 
 
 def _outages(recording: Recording) -> Iterator[Fact]:
-    """Yield the worst outage between the start of a fault and the next: of each side, or else of the whole system.
-
-    That is an outage of all operations, unless one kind alone was unserved for more than 1.5 times as long.
-    """
-    demand = demand_of(recording)
-    phases = demand.phases
-    fault_starts_ns = sorted(fault.start_ns for fault in phases.faults)
-    worst: dict[object, Outage] = {}
-    for f in ("", *sorted({call.invoked.f for call in demand.calls})):
-        for outage in outages_of(recording, f):
-            is_told_by_side = not outage.side and any(phases.side_at(n, outage.start_ns) for n in recording.info.nodes)
-            if outage.seconds >= MIN_OUTAGE_S and not is_told_by_side:
-                key = (bisect_right(fault_starts_ns, outage.start_ns), outage.side)
-                worst[key] = max(worst.get(key, outage), outage, key=lambda one: one.seconds * (1 if one.f else 1.5))
-
+    """Yield the start of each outage that is worth a line, and the first answer after it."""
     answers: dict[Fact, None] = {}  # An ordered set: an outage that spans several partitions ends only once.
-    for outage in worst.values():
+    for outage in _worst_outages(recording):
         if outage.only_call is not None:  # One operation says nothing about the other nodes or operations.
             invoked = outage.only_call.invoked
             yield Fact(outage.start_ns, f'one "{invoked.f}" operation at {invoked.node} is not served')
@@ -180,6 +170,29 @@ def _outages(recording: Recording) -> Iterator[Fact]:
             verb = "are served again" if outage.next_answer_ns == outage.end_ns else "get their next answer"
             answers[Fact(outage.next_answer_ns, f"{subject} {verb}")] = None
     yield from answers
+
+
+def _worst_outages(recording: Recording) -> list[Outage]:
+    """Return the worst outage between the start of a fault and the next: of each side, or else of the whole system."""
+    demand = demand_of(recording)
+    phases = demand.phases
+    fault_starts_ns = sorted(fault.start_ns for fault in phases.faults)
+    operation_names = sorted({call.invoked.f for call in demand.calls})
+
+    worst: dict[tuple[int, Side | None], Outage] = {}
+    for f in ("", *operation_names):  # "" stands for all operations together.
+        for outage in outages_of(recording, f):
+            is_told_by_side = not outage.side and any(phases.side_at(n, outage.start_ns) for n in recording.info.nodes)
+            if outage.seconds < MIN_OUTAGE_S or is_told_by_side:
+                continue
+            faults_before = bisect_right(fault_starts_ns, outage.start_ns)
+            worst_so_far = worst.get((faults_before, outage.side), outage)
+            worst[faults_before, outage.side] = max(worst_so_far, outage, key=_severity)
+    return list(worst.values())
+
+
+def _severity(outage: Outage) -> float:
+    return outage.seconds if outage.f else outage.seconds * FULL_OUTAGE_WEIGHT
 
 
 def _network_loss(run: StoredRun) -> Iterator[Fact]:

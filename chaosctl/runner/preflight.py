@@ -45,6 +45,7 @@ MAX_READS = 20
 """Attempts to read a written value: replicas may need a moment."""
 
 READ_RETRY_S = 0.2
+"""Pause between those attempts, and between those of a declared operation."""
 
 WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 """Operations that store a value, with the field of the request that holds it."""
@@ -89,6 +90,7 @@ class Preflight:
                     await trio.sleep(READ_RETRY_S)
 
     async def _error_of_declared(self, operation: str) -> Sequence[Any] | None:
+        """Send an operation of the file. Return None if it succeeds, or else the error: its name, then any text."""
         row = await self._complete(replace(self._workload.scripted(operation, None), extra={"preflight": {}}))
         return row.error if row else ["net-timeout"]
 

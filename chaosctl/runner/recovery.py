@@ -1,8 +1,8 @@
 """Waits for a system to serve again after a fault, and records the waits that were slow or failed.
 
 Usually the workload has already shown that the system recovered (see `health.py`), and there is no wait. Otherwise
-clients send probes, with exponential backoff. Each *round* sends a probe on every route that has not shown its recovery
-yet, and waits for the outcomes.
+clients send probes, with exponential backoff. A *route* is one kind of operation at one node. Each *round* sends a
+probe on every route that has not shown its recovery yet, and waits for the outcomes.
 
 A run has several waits, and each may take `recovery_timeout`. Once one of them has timed out, the others get no time at
 all. So a broken system costs one timeout, and not one for each wait.
@@ -43,6 +43,7 @@ The refused operation may depend on another one: a release needs an acquire, and
 
 MIN_PAUSE_NS = 10 * NS_PER_MS
 MAX_PAUSE_NS = 250 * NS_PER_MS
+"""The bounds of the backoff between two rounds."""
 
 PERMANENT_ERRORS = frozenset({"not-supported", "malformed"})
 """Retrying does not help against these."""

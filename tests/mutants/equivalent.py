@@ -16,7 +16,7 @@ EQUIVALENT: dict[str, str] = {
     "((self.state == PRE_CANDIDATE) or (vote.term == self.current_term + 1))": (
         "Pre-votes promise nothing. An old one only lets an election begin that a real vote decides."
     ),
-    'txn_store.Store.on_since: log = [self.store.get(f"log/{number:09}", Changes) for number in numbers] '
+    'txn_store.TxnStore.on_since: log = [self.store.get(f"log/{number:09}", Changes) for number in numbers] '
     'await self.store.sync("tell") -> await self.store.sync("tell") '
     'log = [self.store.get(f"log/{number:09}", Changes) for number in numbers]': (
         "Which entries are read is decided before the sync, and an entry never changes."

@@ -12,7 +12,9 @@ TXN_STORE = (
         pattern="txn-store",
         name="count-forgotten",
         edits=(
-            Edit("Store.start", old='self.log_length = len(self.store.scan("log/", Any))', new="self.log_length = 0"),
+            Edit(
+                "TxnStore.start", old='self.log_length = len(self.store.scan("log/", Any))', new="self.log_length = 0"
+            ),
         ),
         check="strict-serializable",
         schedule="txn-store/count-after-crash",
@@ -23,7 +25,7 @@ TXN_STORE = (
         name="surely-failed",
         edits=(
             Edit(
-                "Store.on_txn",
+                "TxnStore.on_txn",
                 old="response = await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)",
                 new="""
                 from chaosctl.node.messages import ErrorCode, RpcError
@@ -43,7 +45,7 @@ TXN_STORE = (
         name="reads-before",
         edits=(
             Edit(
-                "Store.compute",
+                "TxnStore.compute",
                 old='current = changes[key] if key in changes else self.store.get(f"key/{key}", Any, None)',
                 new='current = self.store.get(f"key/{key}", Any, None)',
             ),
@@ -57,7 +59,7 @@ TXN_STORE = (
         name="appends-alone",
         edits=(
             Edit(
-                "Store.compute",
+                "TxnStore.compute",
                 old="changes[key] = [*elements, operation.value]",
                 new="changes[key] = [operation.value]",
             ),

@@ -270,7 +270,7 @@ def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
 
 
 def _describe_bypassed_network(recording: Recording) -> Iterator[str]:
-    """Yield which nodes of a service had connections that no partition could separate."""
+    """Yield which nodes of a service had connections that no partition could separate, or had none at all."""
     for event in _first_per_node(events_of(recording, PastNetwork)):
         yield event.why
 

@@ -88,6 +88,7 @@ class Scope:
     has_labels = False
     """Whether any text may describe a message, such as "INSERT payments"."""
     can_ask_service_for_leader = False
+    """Whether chaosctl polls the nodes for their leader. The nodes of a pattern report it instead."""
     _owner_of_names = "this system"
     """How an error about an undeclared message or event begins."""
     _leader_advice = ""
@@ -120,6 +121,7 @@ class Scope:
 
     @classmethod
     def select(cls, data: TomlTable, catalogue: Catalogue) -> Selection:
+        """Return the workload that the file names, with the struct of its options."""
         workload = selected_name(data, "workload", "kind", catalogue.workloads)
         return Selection(workload, {"workload": catalogue.workload_options(workload)} if workload else {})
 

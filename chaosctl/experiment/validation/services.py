@@ -40,12 +40,23 @@ HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "
 HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
 
+ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
+"""The only keys of a program that runs once, such as a migration."""
+
+RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
+"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
+
+MEMBER_PLACEHOLDERS = ("address", "name", "number")
+"""The placeholders that the template in `member` may use."""
+
+ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
+
 
 class ServicesScope(Scope):
     """`[system.services]`. Each named service is a role."""
 
     own_keys = (("system", "environment"), ("stepwise",), ("expect", "promise"))
-    _owner_of_names = "chaosctl sees only the requests of clients to a service. It"
+    _owner_of_names = "chaosctl sees only the requests of clients to a service. It"  # "... has no message"
 
     def __init__(
         self, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
@@ -105,6 +116,9 @@ class ServicesScope(Scope):
         return place_services(self.experiment).serving_nodes
 
 
+# Any service.
+
+
 def _check_promises(scope: Scope) -> None:
     """Check that the weaker guarantees in `expect.promise` fit the workload."""
     experiment = scope.experiment
@@ -117,15 +131,6 @@ def _check_promises(scope: Scope) -> None:
             advice = " Or set `times` of an effect." if experiment.expect.effects else ""
             problem = f'"{name}" does not fit these operations. Valid: {join_names(valid_names)}.'
             scope.diagnostics.add(path, problem + advice)
-
-
-# Any service
-
-ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
-"""The only keys of a program that runs once, such as a migration."""
-
-RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
-"""A service's name is also a target of faults and a placeholder, so it must not already be one of those."""
 
 
 def _check_name(scope: Scope, name: str, path: KeyPath) -> None:
@@ -164,7 +169,7 @@ def _reject_keys(scope: Scope, service: ServiceTable, keys: Iterable[str], path:
             scope.diagnostics.add((*path, key), problem, at_key=True)
 
 
-# Servers, with a `kind`
+# Servers, with a `kind`.
 
 
 def _check_server(scope: Scope, name: str, kind: str) -> None:
@@ -207,12 +212,7 @@ def _check_supported_workloads(scope: Scope, server_class: SystemClass, path: Ke
         scope.diagnostics.add(("workload", "kind"), problem)
 
 
-# Programs, with `start` or `endpoints`
-
-MEMBER_PLACEHOLDERS = ("address", "name", "number")
-"""The placeholders that the template in `member` may use."""
-
-ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
+# Programs, with `start` or `endpoints`.
 
 
 def _check_program(scope: Scope, name: str) -> None:
@@ -294,7 +294,7 @@ def _check_endpoints(scope: Scope, service: ServiceTable, endpoints: list[str], 
         scope.diagnostics.add(_node_count_path(scope, path), f"must be {len(endpoints)}, one for each endpoint.")
 
 
-# The operations of a program, and the workload that sends them
+# The operations of a program, and the workload that sends them.
 
 
 def _check_workload(scope: Scope, service: ServiceTable, path: KeyPath) -> None:

@@ -83,8 +83,12 @@ class FetchedTwice(Event):
 # The store.
 
 
-class Store(Role[TxnStoreOptions]):
-    """Has the data on the first node, and a copy of it on the others."""
+class TxnStore(Role[TxnStoreOptions]):
+    """Has the data on the first node, and a copy of it on the others.
+
+    The first node's disk, `self.store`, has the value of each key under `key/`, and each transaction's changes under
+    `log/`. The copies are only in memory. The argument of a `sync` names it as a point, at which a fault can wait.
+    """
 
     async def start(self) -> None:
         """Restart with the log that was synced. A copy starts empty."""
@@ -113,7 +117,7 @@ class Store(Role[TxnStoreOptions]):
         assert self.node_id == self.nodes[0], "only the first node has the log"
         numbers = range(since.number + 1, self.log_length + 1)
         log = [self.store.get(f"log/{number:09}", Changes) for number in numbers]
-        await self.store.sync("tell")
+        await self.store.sync("tell")  # Sync before we tell others: a copy must not show what a crash can take back.
         await self.reply(since, SinceOk(log=log))
 
     async def execute(self, operations: list[MicroOperation]) -> list[MicroOperation]:
@@ -185,7 +189,7 @@ def encode_key(key: Any) -> str:
 # Broken variants: each overrides one step.
 
 
-class DirtyRead(Store):
+class DirtyRead(TxnStore):
     """Writes each step of a transaction at once. Other transactions see it half done."""
 
     violates = "read-committed"
@@ -201,7 +205,7 @@ class DirtyRead(Store):
         return answer
 
 
-class LostUpdate(Store):
+class LostUpdate(TxnStore):
     """Reads, waits for the disk, then writes. Transactions that wrote in between are lost."""
 
     violates = "snapshot-isolation"
@@ -215,7 +219,7 @@ class LostUpdate(Store):
         return answer
 
 
-class Fractured(Store):
+class Fractured(TxnStore):
     """Updates its copy key by key. One read returns keys from different moments."""
 
     violates = "snapshot-isolation"
@@ -229,7 +233,7 @@ class Fractured(Store):
                     self.copy[key] = changes[key]
 
 
-class StaleCopy(Store):
+class StaleCopy(TxnStore):
     """Answers before it updates its copy. The answer misses transactions that have already ended."""
 
     violates = "strict-serializable"
@@ -242,7 +246,7 @@ class StaleCopy(Store):
 TXN_STORE = Pattern(
     name="txn-store",
     summary="Transactions on one node. Copies on the other nodes are updated before each read",
-    roles={"store": Store},
+    roles={"store": TxnStore},
     workloads=("txn-list-append", "txn-rw-register"),
     checks=("strict-serializable", "snapshot-isolation", "read-committed"),
     options=TxnStoreOptions,
@@ -252,5 +256,5 @@ TXN_STORE = Pattern(
         "fractured": Fractured,
         "stale-copy": StaleCopy,
     },
-    sometimes=("came_back", "fetched_twice"),
+    sometimes=("came_back", "fetched_twice"),  # Rare events: long tests must see each, or have missed a path.
 )

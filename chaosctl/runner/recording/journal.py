@@ -122,8 +122,8 @@ class Journal:
         self.recorder.fault(row)
         self.recorder.flush()
 
-    def reached_past_network(self, node: str, why: str) -> None:
-        """Record that a peer connected to this node directly, out of reach of network faults."""
+    def beyond_network_faults(self, node: str, why: str) -> None:
+        """Record that network faults cannot test this node: peers connect to it directly, or not at all."""
         self.event(PastNetwork, node=node, why=why)
 
     def _buffer(self, row: EventRow | MessageRow) -> None:

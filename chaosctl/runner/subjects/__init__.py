@@ -38,6 +38,7 @@ SUBJECTS: dict[str, SubjectClasses] = {
 
 
 def load_scope(key: str) -> "type[Scope]":
+    """Return the class that validates a file whose `[system]` has this key."""
     return cast("type[Scope]", load(SUBJECTS[key].scope))
 
 

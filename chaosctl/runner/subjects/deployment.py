@@ -97,6 +97,7 @@ class Deployment:
         return Timed(self.parts.clock, to_ns(self.parts.experiment.duration))
 
     def saw_fault(self, row: FaultRow) -> None:
+        """Note a step of a fault. After its start or end, the system must show again that it serves."""
         if row.phase in ("applied", "healed"):
             self.health.saw_fault(row.time)
 
@@ -112,6 +113,7 @@ class Deployment:
         await self.recovery.wait(self.recovery.read_finally)
 
     def _settle_ns(self) -> int:
+        """Return how long the system is left in silence before the final reads."""
         return self.parts.settle_ns
 
     async def wait_for_writes(self) -> None:
@@ -142,6 +144,7 @@ class Deployment:
 
 
 Deploy = Callable[[Parts], Deployment]
+"""Makes the deployment of a run. `Subject.install` yields it."""
 
 
 def _abbreviate(names: Sequence[str]) -> str:

@@ -43,7 +43,7 @@ class PatternDeployment(Deployment):
 
 
 class PatternSubject(Subject):
-    """`system.pattern`: built in, or a file of the user."""
+    """The subject of a file with `system.pattern`, which is built in or a file of the user."""
 
     default_runtime = "simulation"
     has_points = True
@@ -100,11 +100,13 @@ class PatternSubject(Subject):
     # What it needs from the machine.
 
     def _servers_with_disk_faults(self) -> frozenset[str]:
+        """Return the database servers that are the target of a disk fault."""
         disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
         targets = {name for fault in disk_faults for name in target_names(fault.target)}
         return frozenset(server_of(node) for node in self.databases) & targets
 
     def with_programs_located(self, file: Path) -> Experiment:
+        """Return the experiment as it is: a pattern names no programs."""
         return self.experiment
 
     def node_timeouts(self) -> list[TimeLimit]:

@@ -48,7 +48,7 @@ class ProgramDeployment(Deployment):
 
 
 class ProgramSubject(Subject):
-    """`system.command`."""
+    """The subject of a file with `system.command`."""
 
     router_class = GossipRouter
     deployment_class = ProgramDeployment

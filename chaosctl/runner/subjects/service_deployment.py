@@ -1,4 +1,13 @@
-"""Services during a run, and an application whose effects are watched."""
+"""How a run on real services differs from the plain `Deployment`.
+
+Services talk through sockets, and not through the router, so a *carrier* must pass their traffic. The file describes
+them and may be wrong, so a preflight tries them first. The file also chooses the class and the driver:
+
+    the file has          deployment           driver
+    neither of these      ServiceDeployment    Timed
+    stepwise              ServiceDeployment    Steps
+    [expect.effects]      EffectsDeployment    Trials if it has trials, and otherwise as above
+"""
 
 from typing import TYPE_CHECKING, cast
 
@@ -23,8 +32,9 @@ if TYPE_CHECKING:
 
 
 class ServiceDeployment(Deployment):
-    """`carrier` passes all traffic between the nodes, so that faults can drop or delay it.
+    """Services whose answers to clients are checked.
 
+    `carrier` passes all traffic between the nodes, so that faults can drop or delay it.
     `why_no_power_cut` says why this machine cannot cut the power of a disk, and is empty if it can.
     """
 
@@ -38,16 +48,21 @@ class ServiceDeployment(Deployment):
         self._preflight = Preflight(parts.experiment.system, parts.workload, parts.clients, parts.clock)
 
     async def carry_traffic(self, runtime: "Processes") -> None:
-        report = self.parts.journal.reached_past_network
+        """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
+        report = self.parts.journal.beyond_network_faults
         await self._carrier.carry(self._router.network, runtime, runtime.root_pids, report, self._router.labeller)
 
     def _can_go_on(self) -> bool:
+        """Require every node: a service that does not start is an error in the file, and no finding."""
         return super()._can_go_on() and not self.parts.members.start_failures
 
     async def preflight(self) -> None:
-        await self._preflight.try_workload(random_stream(self.parts.seed, "trial"))
+        """Try each operation of the workload, and compare its result."""
+        random = random_stream(self.parts.seed, "trial")  # The label is part of the seed; `Trials` is unrelated.
+        await self._preflight.try_workload(random)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
+        """Return `Steps` for a stepwise file."""
         parts = self.parts
         if not parts.experiment.stepwise:
             return super().make_driver(schedule, search)
@@ -64,28 +79,34 @@ class ServiceDeployment(Deployment):
         )
 
     def saw_fault(self, row: FaultRow) -> None:
+        """At a crash, have the workload leave the present data alone, so that new writes cannot hide what was lost."""
         if (row.kind, row.phase) == ("crash", "applied"):
-            self.parts.workload.set_data_aside()  # So that new writes cannot hide what the crash lost.
+            self.parts.workload.set_data_aside()
         super().saw_fault(row)
 
     def saw_node_exit(self, node: str, status: int) -> None:
-        if status != 0:  # With 0, the adapter has answered all its requests and ended in an orderly way.
+        """Ignore the status 0, with which an adapter ends after it has answered all its requests."""
+        if status != 0:
             super().saw_node_exit(node, status)
 
     async def wait_for_writes(self) -> None:
-        system = self.parts.experiment.system
-        for name in system.servers():
-            if name not in self._router.network.connected_nodes:
-                why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
-                self.parts.journal.reached_past_network(name, why)
+        """Also report the servers that no program has used, and clean up a service that outlives the run."""
+        self._report_unused_servers()
 
+        services = self.parts.experiment.system.services.values()
         tally = self.parts.clients.tally
         invoked_before = tally.invoked
         await super().wait_for_writes()
-        if tally.invoked > invoked_before and any(service.endpoints for service in system.services.values()):
+        if tally.invoked > invoked_before and any(service.endpoints for service in services):
             # chaosctl did not start this service, so it outlives the run, and the probes may have left locks or
             # messages in it. The final reads release those locks and drain those messages.
             await self.recovery.read_finally(timeout_ns=0)
+
+    def _report_unused_servers(self) -> None:
+        for name in self.parts.experiment.system.servers():
+            if name not in self._router.network.connected_nodes:
+                why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
+                self.parts.journal.beyond_network_faults(name, why)
 
 
 class EffectsDeployment(ServiceDeployment):
@@ -109,11 +130,13 @@ class EffectsDeployment(ServiceDeployment):
         self.recovery.after_each_fault.append(self._application.wait_for_new_effects)
 
     async def preflight(self) -> None:
+        """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
         await self._queries.ignore_existing_ids()
         await self._preflight.try_declared_operations(self.parts.recovery_timeout_ns)
         await self._application.wait_for_first_effects()
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
+        """Return `Trials` for a file with trials. Their client watches the outcome and messages of each request."""
         parts = self.parts
         if not parts.experiment.has_trials:
             return super().make_driver(schedule, search)
@@ -128,4 +151,5 @@ class EffectsDeployment(ServiceDeployment):
         )
 
     async def read_finally(self) -> None:
+        """Read the effects with the file's queries, in place of the workload's final reads."""
         await self._application.read_finally()

@@ -32,7 +32,7 @@ from chaosctl.support.text import shell_argument
 
 
 class ServicesSubject(Subject):
-    """`[system.services]`."""
+    """The subject of a file with `[system.services]`. Loading has turned the short form into that one."""
 
     leaves_data = False  # A service may write hundreds of megabytes.
     router_class = AdapterRouter
@@ -97,6 +97,7 @@ class ServicesSubject(Subject):
             yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
 
     def _make_carrier(self, seed: int) -> TcpProxy | PacketNetwork:
+        """Return what passes the traffic between the nodes, as the services' `network` says."""
         system = self.experiment.system
         ports = port_numbers(system)
         if transport_of(self.experiment) == "packets":

@@ -1,8 +1,7 @@
 """The interface between the runner and what an experiment tests.
 
 A `Subject` is what is known before a run, and its `Deployment` acts during one. Compare Jepsen's `db` protocol. The
-defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows
-better.
+defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows better.
 """
 
 from collections.abc import Callable, Iterator
@@ -56,6 +55,7 @@ class Subject:
     """Whether the data folders of the nodes stay after the run."""
 
     router_class: type[Router] = Router
+    """Carries the messages of its nodes."""
     deployment_class: type[Deployment] = Deployment
 
     def __init__(self, experiment: Experiment, pattern: Pattern | None = None) -> None:
@@ -82,6 +82,7 @@ class Subject:
         return {}
 
     def default_settle_s(self, workload: Workload) -> float:
+        """Return the settle time of a file that names none."""
         return workload.settle
 
     @property
@@ -129,6 +130,7 @@ class Subject:
     # How it runs.
 
     def node_program(self) -> NodeProgram:
+        """Return what each node runs on real processes."""
         raise NotImplementedError
 
     @contextmanager

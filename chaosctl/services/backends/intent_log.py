@@ -5,7 +5,7 @@ and the event, and a statement such as COMMIT PREPARED cannot store an event. So
 
 1. Write the events to this log, in the node's own store.
 2. Run the statement.
-3. Send the events, and delete them from the log.
+3. Move the events to the node's *outbox*, which sends them to the runner (node/reporter.py). Delete them from the log.
 
 After a crash, the server's list of prepared transactions shows whether step 2 took effect. A `gid` is the global ID
 under which the server lists a transaction.
@@ -30,16 +30,17 @@ class IntentLog:
         self._events = events
         self._prefix = prefix
 
-    async def record(self, step: Step, gid: str, then: WriteCallback | None) -> list[HeldEvent]:
-        """Call `then`, store the events that it emits durably, and return them unsent.
+    async def record(self, step: Step, gid: str, report: WriteCallback | None) -> list[HeldEvent]:
+        """Call `report`, store the events that it emits durably, and return them unsent.
 
-        `then` is the role's callback that reports the step. It runs before the server takes the step, so its events are
-        held back. The caller sends them once the statement has succeeded.
+        `report` is the role's callback that emits the events of the step. The role passes it as `then`, because others
+        see its events only after the step. But it runs now, before the step, and its events are held back. The caller
+        sends them once the statement has succeeded.
         """
         held = EventBuffer()
-        if then is not None:
+        if report is not None:
             with self._events.holding(held):
-                then()
+                report()
         if held.events:
             self._store.write(self._key(step, gid), encode(held.events))
             await self._store.sync()

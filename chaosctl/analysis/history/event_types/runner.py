@@ -215,7 +215,7 @@ class CommandFailed(Problem, tag="command-failed"):
 
 
 class PastNetwork(Problem, tag="past-network"):
-    """Another node reached this one over a connection that faults cannot affect."""
+    """Network faults cannot test this node: others reached it past the network, or never connected to it."""
 
 
 # Database servers and message brokers that patterns use.

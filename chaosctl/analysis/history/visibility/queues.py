@@ -41,25 +41,38 @@ def compare_queue(recording: Recording) -> Visibility:
     answers = successful_calls(recording, "dequeue")
     reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answers]
     dequeues = _Dequeues(recording, reads)
-
-    acknowledged_writes = acknowledged_by_key(writes)[ONLY_KEY]
-    previous_index = BEFORE_FIRST_ROW
-    waiting: list[Write] = []  # The messages in the queue when the latest empty read began.
-    empty_reads = [read for read in reads if not read.values]
-    for read in empty_reads:
-        new_writes = acknowledged_between(acknowledged_writes, previous_index, read.invocation_index)
-        waiting = dequeues.not_taken_by(read.invocation_index, waiting + new_writes)
-        previous_index = read.invocation_index
-
-        waiting_throughout = dequeues.not_taken_by(read.call.last.index, waiting)
-        if len(waiting_throughout) > dequeues.unanswered_before(read.call.last.index):
-            read.missed = waiting_throughout
+    last_waiting = _mark_missed([read for read in reads if not read.values], writes, dequeues)
 
     never_dequeued = {write for write in writes if not dequeues.has_returned(write)}
-    absent = never_dequeued.intersection(waiting)
-    lost = absent if len(absent) > dequeues.unanswered_count else set()
+    lost = never_dequeued.intersection(last_waiting)
+    if len(lost) <= dequeues.unanswered_count:
+        lost = set()
     # Any other message that never came out may be lost too, or may still be in the queue.
     return Visibility(writes, reads, lost, is_exact=lost == never_dequeued)
+
+
+def compare_logs(recording: Recording) -> Visibility:
+    """Compare the polls of Kafka-style logs with their sends.
+
+    A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
+    the messages that it skips, or all from its offset on if it returns none.
+    """
+    writes = keyed_writes(recording, "send")
+    writes_by_key = acknowledged_by_key(writes)
+    offsets = {write: write.call.result for write in writes}  # The answer to a send is the message's offset.
+
+    reads = []
+    for call in successful_calls(recording, "poll"):
+        for key, first_offset in call.invoked.value.items():
+            log = call.result.get(key, [])
+            last_offset = max((offset for offset, _ in log), default=END_OF_TIME)
+            read = Read(call, key, [message for _, message in log])
+            returned_values = hashable_set(read.values)
+            for write in acknowledged_before(writes_by_key[key], call):
+                if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
+                    read.missed.append(write)
+            reads.append(read)
+    return Visibility(writes, reads, missed_by_final_reads(reads))
 
 
 class _Dequeues:
@@ -86,25 +99,17 @@ class _Dequeues:
         return bisect_left(self._unanswered_indexes, index)
 
 
-def compare_logs(recording: Recording) -> Visibility:
-    """Compare the polls of Kafka-style logs with their sends.
+def _mark_missed(empty_reads: list[Read], writes: list[Write], dequeues: _Dequeues) -> list[Write]:
+    """Set `missed` of the dequeues that found nothing. Return the messages that were waiting when the last began."""
+    acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
+    waiting: list[Write] = []
+    previous_start = BEFORE_FIRST_ROW
+    for read in empty_reads:
+        start, end = read.invocation_index, read.call.last.index
+        waiting = dequeues.not_taken_by(start, waiting + acknowledged_between(acknowledged, previous_start, start))
+        previous_start = start
 
-    A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
-    the messages that it skips, or all from its offset on if it returns none.
-    """
-    writes = keyed_writes(recording, "send")
-    writes_by_key = acknowledged_by_key(writes)
-    offsets = {write: write.call.result for write in writes}  # The answer to a send is the message's offset.
-
-    reads = []
-    for call in successful_calls(recording, "poll"):
-        for key, first_offset in call.invoked.value.items():
-            log = call.result.get(key, [])
-            last_offset = max((offset for offset, _ in log), default=END_OF_TIME)
-            read = Read(call, key, [message for _, message in log])
-            returned_values = hashable_set(read.values)
-            for write in acknowledged_before(writes_by_key[key], call):
-                if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
-                    read.missed.append(write)
-            reads.append(read)
-    return Visibility(writes, reads, missed_by_final_reads(reads))
+        waiting_throughout = dequeues.not_taken_by(end, waiting)
+        if len(waiting_throughout) > dequeues.unanswered_before(end):
+            read.missed = waiting_throughout
+    return waiting

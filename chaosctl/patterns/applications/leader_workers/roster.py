@@ -1,8 +1,16 @@
 """What the leader of the pattern `leader-workers` knows about the arbiters and standbys that follow it.
 
-A *view* names the leader and the hot standbys that are up to date. Only these may take over, so the leader must wait
-for them at every change of its table. It cannot simply forget a silent standby, which might then take over with an old
-table. Instead, it asks the arbiters to save a view without that standby, and waits for it until a quorum has done so.
+The leader's *table* lists all tasks with their workers, and a hot *standby* keeps a copy of it. The *arbiters* decide
+who may lead. They do so by the newest *view* on their disks, which names the leader and the standbys with a full copy.
+
+A standby passes two stages before it may take over:
+
+    in step    The leader knows that the standby has saved the table, and sends it every change (`Roster.in_step`).
+    in sync    A view names the standby, so the arbiters know that too (`View.in_sync`).
+
+The leader must wait for these standbys at every change of its table. It cannot simply forget a silent one, which might
+then take over with an old table. Instead, it asks the arbiters to save a view without that standby, and waits for the
+standby until a quorum has done so.
 """
 
 from dataclasses import dataclass, field
@@ -29,6 +37,7 @@ class Roster:
     in_step: set[str] = field(default_factory=set)
     """The standbys that have saved the table that they got when their session began."""
     last_session: int = 0
+    """The number of the newest session, of any standby."""
 
     def record_arbiter(self, arbiter: str, view_id: ViewId, now: float) -> None:
         """Remember which view an arbiter has on disk."""
