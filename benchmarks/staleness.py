@@ -12,7 +12,7 @@ from statistics import fmean
 
 from benchmarks.rows import Row, Size, near
 from benchmarks.simulating import simulate
-from chaosctl.analysis.history.registers import register_reads
+from chaosctl.analysis.history.visibility import visibility_of
 
 REPLICAS = 3
 
@@ -33,10 +33,10 @@ DURATION = {Size.TINY: "100ms", Size.NORMAL: "16s", Size.LONG: "160s"}
 def measure(size: Size) -> Iterator[Row]:
     for r, w in ((1, 1), (1, 2)):
         run = simulate(EXPERIMENT, f"duration={DURATION[size]}", f"system.options.r={r}", f"system.options.w={w}")
-        reads = register_reads(run.recording)
+        reads = [read for read in visibility_of(run.recording).reads if not read.call.invoked.final]
         miss_probability = comb(REPLICAS - w, r) / comb(REPLICAS, r)
         for k in (1, 2):
             what = f"R = {r}, W = {w}: reads within k = {k} versions"
-            percent = 100 * fmean(read.versions_behind < k for read in reads)
+            percent = 100 * fmean(len(read.missed) < k for read in reads)
             expected = 100 * (1 - miss_probability**k)
             yield near(what, percent, "%", expected=expected, tolerance=0.1, source="the paper's formula")
