@@ -10,7 +10,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.subjects import subject_of
-from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.errors import BadInput, resolve_all
 
 RANDOM_SEED_BITS = 32
 """Keeps a random seed short enough to type after --seed."""
@@ -20,16 +20,9 @@ def load_plans(
     names: Sequence[str], *, seed: int | None, overrides: Sequence[str], simulate: bool | None
 ) -> list[Plan]:
     """Load a plan for each file or built-in experiment. Raises BadInput with the errors of all of them."""
-    plans: list[Plan] = []
-    diagnostics: list[Diagnostic] = []
-    for name in names:
-        try:
-            plans.append(load_plan(find_experiment(name), seed=seed, overrides=overrides, simulate=simulate))
-        except BadInput as error:
-            diagnostics.extend(error.diagnostics)
-    if diagnostics:
-        raise BadInput(diagnostics)
-    return plans
+    return resolve_all(
+        lambda name: load_plan(find_experiment(name), seed=seed, overrides=overrides, simulate=simulate), names
+    )
 
 
 def load_plan(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Plan:

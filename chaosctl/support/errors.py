@@ -12,9 +12,12 @@ Nodes run in other processes and cannot raise these errors to the runner. They u
 """
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import TypeVar
+
+T = TypeVar("T")
 
 
 class ExitCode(IntEnum):
@@ -91,6 +94,20 @@ class MissingRequirement(ChaosctlError):
     """A server or a driver that the run needs is not installed; the message says what to install."""
 
     exit_code = ExitCode.UNKNOWN
+
+
+def resolve_all(resolve: Callable[[str], T], names: Iterable[str]) -> list[T]:
+    """Return what each name stands for. Raises one BadInput with the errors of all names, not only of the first."""
+    results = []
+    diagnostics = []
+    for name in names:
+        try:
+            results.append(resolve(name))
+        except BadInput as error:
+            diagnostics.extend(error.diagnostics)
+    if diagnostics:
+        raise BadInput(diagnostics)
+    return results
 
 
 def require_linux() -> None:

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.files.folder import (
     write_json,
 )
 from chaosctl.support.error_messages import cannot_read
-from chaosctl.support.errors import BadInput
+from chaosctl.support.errors import BadInput, resolve_all
 
 # Finding the runs that a user names.
 
@@ -40,16 +40,7 @@ def find_runs(names: Sequence[str], results: Path) -> list[Path]:
     """
     if not names:
         return [_newest_run(results)]
-    runs = []
-    diagnostics = []
-    for name in names:
-        try:
-            runs.append(_find_run(name, results))
-        except BadInput as error:
-            diagnostics.extend(error.diagnostics)
-    if diagnostics:
-        raise BadInput(diagnostics)
-    return runs
+    return resolve_all(lambda name: _find_run(name, results), names)
 
 
 def _find_run(name: str, results: Path) -> Path:
