@@ -32,7 +32,6 @@ SERVERS = {
 """The servers that each built-in experiment of a pattern needs."""
 BUILT_IN = [name for name, servers in SERVERS.items() if not servers]
 SAMPLE = ("raft-election/leader-crash", "split-brain/two-three-both-serve", "two-phase-commit/log-after-send")
-NEVER = 2**62
 
 FAULT_WORDS = {
     "crash": "crash",

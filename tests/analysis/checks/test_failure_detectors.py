@@ -18,14 +18,7 @@ DEFAULTS = {"placement": {"monitor": ("n1", "n3"), "watched": ("n2",)}, "grace":
 def monitored_run(*events: tuple[int, str, str], **info_fields) -> RunBuilder:
     """Return a run of 10 s in which n1 and n3 monitor n2. Events are (time in ms, node, name)."""
     run = RunBuilder(**(DEFAULTS | info_fields))
-    for node in ("n1", "n2", "n3"):
-        run.event(0, node, "ready", role="runner")
-    for at_ms, node, event in events:
-        if event in ("killed", "started", "ready"):
-            run.event(at_ms, node, event, role="runner")
-        else:
-            run.event(at_ms, node, event, of="n2")
-    return run
+    return run.with_monitoring(*events)
 
 
 N2_CRASHES = ((CRASH_MS, "n2", "killed"), (RESTART_MS, "n2", "started"), (RESTART_MS + 50, "n2", "ready"))

@@ -247,9 +247,6 @@ def test_script_delays_explain_only_a_missing_failure(events, violates, verdict,
 
 
 LATE = "!runner messages_late mean_ns=700000 slowdown_needed=5"
-WHY_LATE = (
-    "The machine was busy: it delayed each message by 0.7 ms on average. Repeat with `chaosctl run --slowdown 5`."
-)
 
 
 def test_late_messages_hide_no_failed_check():

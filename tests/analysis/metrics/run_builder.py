@@ -53,6 +53,17 @@ class RunBuilder:
         self.messages: list[MessageRow] = []
         self.recording.messages = lambda: iter(self.messages)
 
+    def with_monitoring(self, *events: tuple[int, str, str]) -> Self:
+        """Make all nodes ready, and add events (time, node, name) of the runner, or of a monitor about n2."""
+        for node in self.recording.info.nodes:
+            self.event(0, node, "ready", role="runner")
+        for at_ms, node, event in events:
+            if event in ("killed", "started", "ready"):
+                self.event(at_ms, node, event, role="runner")
+            else:
+                self.event(at_ms, node, event, of="n2")
+        return self
+
     def call(
         self, at_ms: float, took_ms: float, outcome: str = "ok", *, node: str = "n1", f: str = "read", **overrides
     ) -> Self:

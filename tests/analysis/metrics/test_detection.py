@@ -12,14 +12,7 @@ from tests.analysis.metrics.run_builder import END_MS, MS, RunBuilder
 def monitored_run(*events: tuple[int, str, str]) -> RunBuilder:
     """Return a run of 10 s in which n1 monitors n2. Events are (time in ms, node, name)."""
     run = RunBuilder(2, placement={"monitor": ("n1",), "watched": ("n2",)}, load_end_ns=END_MS * MS)
-    for node in ("n1", "n2"):
-        run.event(0, node, "ready", role="runner")
-    for at_ms, node, event in events:
-        if event in ("killed", "started", "ready"):
-            run.event(at_ms, node, event, role="runner")
-        else:
-            run.event(at_ms, node, event, of="n2")
-    return run
+    return run.with_monitoring(*events)
 
 
 def test_mistakes_count_in_the_phase_where_they_start():

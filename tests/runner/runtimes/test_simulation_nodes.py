@@ -103,11 +103,8 @@ def test_repeated_kills_report_one_exit() -> None:
     assert simulate(scenario).exits == [Exit("n1", incarnation=4, status=-signal.SIGKILL)]
 
 
-def test_an_exception_exits_1_with_a_traceback() -> None:
-    async def fail(host: SimulatedHost) -> None:
-        await host.sleep(0.001)
-        raise ZeroDivisionError("a bug of the pattern")
-
+def stderr_of_failure(main) -> str:
+    """Run `main` as n1, require that it exits with the status 1, and return its stderr."""
     errors: list[str] = []
 
     async def scenario(simulation: Simulation) -> None:
@@ -115,24 +112,26 @@ def test_an_exception_exits_1_with_a_traceback() -> None:
         await simulation.sleep_until(2 * MS)
         errors.append(simulation.stderr("n1"))
 
-    assert simulate(scenario, program_of(fail)).exits == [FAILED_EXIT]
-    assert "ZeroDivisionError: a bug of the pattern" in errors[0]
-    assert "in fail" in errors[0]
+    assert simulate(scenario, program_of(main)).exits == [FAILED_EXIT]
+    return errors[0]
+
+
+def test_an_exception_exits_1_with_a_traceback() -> None:
+    async def fail(host: SimulatedHost) -> None:
+        await host.sleep(0.001)
+        raise ZeroDivisionError("a bug of the pattern")
+
+    stderr = stderr_of_failure(fail)
+    assert "ZeroDivisionError: a bug of the pattern" in stderr
+    assert "in fail" in stderr
 
 
 def test_awaiting_asyncio_exits_1_with_an_explanation() -> None:
     async def wait(_: SimulatedHost) -> None:
         await asyncio.sleep(0)
 
-    errors: list[str] = []
-
-    async def scenario(simulation: Simulation) -> None:
-        simulation.start(launch())
-        await simulation.sleep_until(2 * MS)
-        errors.append(simulation.stderr("n1"))
-
-    assert simulate(scenario, program_of(wait)).exits == [FAILED_EXIT]
-    assert "Are you trying to use a library written for some other framework like asyncio?" in errors[0]
+    stderr = stderr_of_failure(wait)
+    assert "Are you trying to use a library written for some other framework like asyncio?" in stderr
 
 
 def test_an_exception_in_the_constructor_exits_1() -> None:
