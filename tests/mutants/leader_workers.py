@@ -195,9 +195,12 @@ LEADER_WORKERS = (
         name="clock-runs-backwards",
         edits=(
             Edit(
-                "ForwardClock.now",
-                old="self._elapsed += max(now - self._last_reading, 0.0)",
-                new="self._elapsed += now - self._last_reading",
+                "Supervisor.start",
+                old="self.clock = ForwardClock(self)",
+                new="""
+                self.clock = ForwardClock(self)
+                self.clock.now = lambda started_at=self.now(): self.now() - started_at
+                """,
             ),
         ),
         check="no-task-lost",
