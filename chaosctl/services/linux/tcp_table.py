@@ -1,4 +1,4 @@
-"""Parses the kernel's table of TCP sockets, /proc/net/tcp. See proc_net(5).
+"""Finds out who listens or is connected, from the kernel's table of TCP sockets: /proc/net/tcp. See proc_net(5).
 
 A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 
