@@ -9,26 +9,40 @@ them and may be wrong, so a preflight tries them first. The file also chooses th
     [expect.effects]      EffectsDeployment    Trials if it has trials, and otherwise as above
 """
 
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from chaosctl.analysis.history.records import FaultRow
+from chaosctl.experiment.model import POWER_CUT, Experiment
+from chaosctl.experiment.service import transport_of
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
+from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.drivers.driver import Driver
 from chaosctl.runner.drivers.steps import Steps
 from chaosctl.runner.drivers.trial_client import TrialClient
 from chaosctl.runner.drivers.trials import Search, Trials
 from chaosctl.runner.preflight import Preflight
-from chaosctl.runner.subjects.deployment import Deployment, Parts
+from chaosctl.runner.subjects.deployment import Deploy, Deployment, Parts
+from chaosctl.services.adapter.adapter import adapter_command
+from chaosctl.services.adapter.instructions import port_numbers, write_instructions
+from chaosctl.services.linux.packets import PacketNetwork
+from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
+from chaosctl.services.linux.small_disk import enter_mount_namespace
+from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.servers.system import System
+from chaosctl.support.errors import MissingRequirement
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
-    from chaosctl.services.linux.packets import PacketNetwork
-    from chaosctl.services.linux.tcp_proxy import TcpProxy
 
 
 class ServiceDeployment(Deployment):
@@ -38,7 +52,7 @@ class ServiceDeployment(Deployment):
     `why_no_power_cut` says why this machine cannot cut the power of a disk, and is empty if it can.
     """
 
-    def __init__(self, parts: Parts, carrier: "TcpProxy | PacketNetwork", why_no_power_cut: str) -> None:
+    def __init__(self, parts: Parts, carrier: TcpProxy | PacketNetwork, why_no_power_cut: str) -> None:
         super().__init__(parts)
         self._carrier = carrier
         self._why_no_power_cut = why_no_power_cut
@@ -114,7 +128,7 @@ class EffectsDeployment(ServiceDeployment):
 
     every_node_serves = True
 
-    def __init__(self, parts: Parts, carrier: "TcpProxy | PacketNetwork", why_no_power_cut: str) -> None:
+    def __init__(self, parts: Parts, carrier: TcpProxy | PacketNetwork, why_no_power_cut: str) -> None:
         super().__init__(parts, carrier, why_no_power_cut)
         self._queries = Queries(parts.experiment, parts.placement, parts.members, parts.clock)
         self._application = Application(
@@ -153,3 +167,68 @@ class EffectsDeployment(ServiceDeployment):
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
         await self._application.read_finally()
+
+
+# Setting up the machine before the first node starts.
+
+
+def adapter_program() -> NodeProgram:
+    return NodeProgram(
+        adapter_command(),
+        queues_early_messages=False,
+        start_goal="it was ready",
+        explains_its_exit=True,
+        has_detached_children=True,
+        pauses_only_children=True,
+        cut_power=cut_power,
+    )
+
+
+@contextmanager
+def install_services(
+    experiment: Experiment, system_class: type[System], data_directory: Callable[[str], str], seed: int
+) -> Iterator[Deploy]:
+    """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
+    data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
+    deployment_class = EffectsDeployment if experiment.expect.effects else ServiceDeployment
+    with (
+        _mount_disks(experiment, list(data_folders.values())) as why_not,
+        _make_carrier(experiment, system_class, seed) as carrier,
+    ):
+        write_instructions(experiment, carrier, data_folders)
+        yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
+
+
+def _make_carrier(experiment: Experiment, system_class: type[System], seed: int) -> TcpProxy | PacketNetwork:
+    """Return what passes the traffic between the nodes, as the services' `network` says."""
+    system = experiment.system
+    nodes = tuple(system.node_names())
+    ports = port_numbers(system)
+    if transport_of(experiment) == "packets":
+        return PacketNetwork(nodes, ports, experiment.network, seed)
+    # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
+    is_private = system_class.is_private and any(service.kind for service in system.services.values())
+    return TcpProxy(nodes, ports, is_private=is_private)
+
+
+@contextmanager
+def _mount_disks(experiment: Experiment, data_folders: list[Path]) -> Iterator[str]:
+    """Mount disks that can lose power, if a fault needs them, and yield "".
+
+    Raises MissingRequirement if this machine cannot. A stepwise run can skip the power cut, so it gets the reason
+    instead.
+    """
+    if not any(getattr(fault, "disk", None) == POWER_CUT for fault in experiment.faults):
+        yield ""
+        return
+
+    with ExitStack() as stack:
+        why_not = enter_mount_namespace() if os.geteuid() == 0 else ""
+        if not why_not:
+            try:
+                stack.enter_context(mount_power_cut_disks(data_folders))
+            except MissingRequirement as missing:
+                why_not = str(missing)
+        if why_not and not experiment.stepwise:
+            raise MissingRequirement(why_not)
+        yield why_not

@@ -4,8 +4,8 @@ A `Subject` is what is known before a run, and its `Deployment` acts during one.
 defaults suit a program of which chaosctl knows nothing, so a kind of subject overrides only what it knows better.
 """
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -133,10 +133,9 @@ class Subject:
         """Return what each node runs on real processes."""
         raise NotImplementedError
 
-    @contextmanager
-    def install(self, data_directory: Callable[[str], str], seed: int) -> Iterator[Deploy]:
-        """Set up what real processes need before the first starts, and yield the function that makes the deployment."""
-        yield self.deployment_class
+    def install(self, data_directory: Callable[[str], str], seed: int) -> AbstractContextManager[Deploy]:
+        """Set up what real processes need before the first starts. The context gives the function that deploys."""
+        return nullcontext(self.deployment_class)
 
     # What it tells the recording.
 
