@@ -189,7 +189,7 @@ def test_large_run_stays_small_and_opens_quickly(open_page):
     for number in range(100_000):
         client = {"f": "read", "process": number % 20, "client": f"c{number % 20}", "node": "n1"}
         called = {"index": 2 * number, "time": 100_000 * number}
-        outcome = "info" if number == 54_321 else "fail" if number % 7 == 0 else "ok"
+        outcome = "info" if number == 54_321 else "fail" if number % 7 == 2 else "ok"
         recording.operations += [
             Operation(**called, type="invoke", **client),
             Operation(index=2 * number + 1, time=called["time"] + 50_000, type=outcome, **client),
