@@ -551,6 +551,8 @@ class FaultTable(Table):
 
     can_hit_one_message: ClassVar[bool] = False
     """Whether it can affect a single message inside a TCP stream."""
+    needs_connections: ClassVar[bool] = False
+    """Whether it acts on TCP connections, which only services have."""
     is_instant: ClassVar[bool] = False
     """Whether it ends as soon as it is applied."""
 
@@ -589,6 +591,10 @@ class FaultTable(Table):
     def selects_only_its_trigger(self) -> bool:
         """Return whether, in an application, it affects only the message in `when`, and ends with that."""
         return False
+
+    def extra_requests(self) -> int:
+        """Return how many requests clients must send while it is active, so that it can do all its work."""
+        return 0
 
     def ends_after(self) -> Range | None:
         """Return the length that a key of this kind sets, such as a crash's `restart_after`, or None.

@@ -19,6 +19,7 @@ FAULTS: dict[str, str] = {
     "disconnect": "chaosctl.faults.node_faults:Disconnect",
     "disk": "chaosctl.faults.node_faults:Disk",
     "duplicate": "chaosctl.faults.link_faults:Duplicate",
+    "half-open": "chaosctl.faults.link_faults:HalfOpen",
     "loss": "chaosctl.faults.link_faults:Loss",
     "operator": "chaosctl.faults.node_faults:Operator",
     "partition": "chaosctl.faults.partition:Partition",

@@ -1,10 +1,10 @@
-"""Faults of messages: delay, loss, duplicate, reorder, reset and bandwidth.
+"""Faults of messages: delay, loss, duplicate, reorder, reset, half-open and bandwidth.
 
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
 
 In a built-in pattern, the key `message` names a type of message. A user's own services exchange bytes over TCP, so
-there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay and reset
-can pick such a message out of its stream (`can_hit_one_message`).
+there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset and
+half-open can pick such a message out of its stream (`can_hit_one_message`).
 """
 
 from typing import Any, Literal, Self
@@ -32,7 +32,10 @@ from chaosctl.faults.targets import (
     sort_nodes,
     target_names,
 )
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_S, to_ns
+
+MAX_BURST_NS = 10 * NS_PER_S
+"""A burst ends after this time even if it has resets left: a program whose pool is empty sends no more messages."""
 
 
 class LinkFault(Fault):
@@ -132,7 +135,7 @@ class LinkFault(Fault):
             "message": message.label,
         }
 
-        effect = Effect.on_message(message.id)
+        effect = Effect.on_message(message)
         self.impose(effect)
         occurrence.effect = effect
         occurrence.length_ns = 0
@@ -263,22 +266,56 @@ class Reset(LinkFault):
     """Resets TCP connections between nodes of a service: each one that is used, and each new one."""
 
     can_hit_one_message = True
+    needs_connections = True
 
     kind: Literal["reset"] = "reset"
     probability: Share = Field(1.0, gt=0, le=1)
     """Chance of a reset each time that a connection carries data. Below 1, it can hit the middle of a transaction."""
+    burst: int | None = Field(None, ge=2)
+    """Ends after this many resets, each at a message of a request. Connections can be opened in between, so a pool that
+    leaks one per error runs empty. With only `when`, it hits the messages that are like the trigger."""
+
+    def extra_requests(self) -> int:
+        return self.burst or 0
+
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        why_no_target = super().aim(occurrence, control)
+        if self.burst is not None:
+            occurrence.length_ns = MAX_BURST_NS
+        return why_no_target
 
     def impose(self, effect: Effect) -> None:
-        """Affect only the TCP traffic between nodes, unless the fault aims at a label."""
+        """Affect the TCP traffic between nodes, or else the labelled messages in it."""
         effect.reset = self.probability
-        if effect.selects_by_label:
-            return
+        if self.burst is not None:
+            effect.needs_id = not effect.selects_by_label
+            effect.selects_by_label = True
+            effect.message_id = None
+            effect.limit = self.burst
         matches_link = effect.matches
 
-        def matches_tcp(source: str, dest: str, message_type: str) -> bool:
-            return message_type == TCP_DATA and matches_link(source, dest, TCP_DATA)
+        def matches(source: str, dest: str, message_type: str) -> bool:
+            is_label = message_type != TCP_DATA
+            return is_label == effect.selects_by_label and matches_link(source, dest, message_type)
 
-        effect.matches = matches_tcp
+        effect.matches = matches
+
+
+class HalfOpen(LinkFault):
+    """Makes `to` silently forget the connections that `from` has opened, as a firewall or a failover does.
+
+    The caller gets a reset only for its next bytes or keep-alive probe. Without a timeout, it waits for ever.
+    """
+
+    can_hit_one_message = True
+    needs_connections = True
+
+    kind: Literal["half-open"] = "half-open"
+
+    def impose(self, effect: Effect) -> None:
+        effect.forgets = True
+        if effect.selects_by_label:
+            effect.reset = 1.0
 
 
 class Bandwidth(LinkFault):

@@ -107,7 +107,7 @@ class Crash(NodeFault):
         why_no_target = super().aim(occurrence, control)
         kills_sender_or_receiver = any(node in control.live() for node in _targets_involved_in_trigger(occurrence))
         if occurrence.message and self.signal == "KILL" and kills_sender_or_receiver:
-            occurrence.effect = Effect.on_message(occurrence.message.id, reset=1.0)
+            occurrence.effect = Effect.on_message(occurrence.message, reset=1.0)
         return why_no_target
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:

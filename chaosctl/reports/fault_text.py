@@ -113,8 +113,8 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], leader: str | None) ->
             text = f"the disk of {subject} {symptom}"
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
             text = describe_link_fault(row, all_nodes, leader)
-        case "reset":
-            manner = "reset at random" if "probability" in details else "reset"
+        case "reset" | "half-open":
+            manner = "reset at random" if "probability" in details else row.kind
             text = f"connections{link_phrase(row, all_nodes, leader)} are {manner}"
         case _:
             text = f'the fault "{row.name or row.kind}" is active'

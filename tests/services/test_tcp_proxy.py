@@ -243,11 +243,31 @@ async def test_an_unidentified_sender_is_partitioned_and_reported():
             assert await receive(server) == Received(b"gossip", "closed")
 
 
+async def assert_silent(stream):
+    with pytest.raises(trio.TooSlowError), trio.fail_after(0.2):
+        await stream.receive_some()
+
+
+@pytest.mark.parametrize("next_step", ["sends", "keeps-alive"])
+async def test_a_half_open_connection_is_reset_only_for_bytes_or_keep_alive(next_step, monkeypatch):
+    monkeypatch.setattr("chaosctl.services.linux.tcp_pipe.KEEP_ALIVE_S", 0.01)
+    async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, next_step == "keeps-alive")
+        await server.send_all(b"hello")
+        await receive(client, 5)
+        cluster.network.add_effect(Effect(traffic_from("n1"), forgets=True))
+        assert await receive(server) == Received(b"", "reset")
+        if next_step == "sends":
+            await assert_silent(client)
+            await client.send_all(b"ping")
+        assert await receive(client) == Received(b"", "reset")
+
+
 @pytest.mark.parametrize(
     ("loses_power", "expected"), [(False, Received(b"written", "closed")), (True, Received(b"", "reset"))]
 )
 async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power, expected):
-    """A killed process is another matter: its operating system still sends what it has written."""
+    """A killed process is another matter: its operating system still sends what it has written, and its close."""
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
         partition = Effect(all_traffic, cut=True)
         cluster.network.add_effect(partition)
@@ -256,6 +276,9 @@ async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power,
         if loses_power:
             cluster.network.cut_power("n1")
         cluster.network.remove_effect(partition, cluster.clock.now_ns())
+        if loses_power:
+            await assert_silent(server)
+            await server.send_all(b"ping")
         assert await receive(server) == expected
 
 
@@ -282,7 +305,7 @@ class ByteLabeller:
 
 async def test_a_delayed_message_holds_back_only_its_own_connection():
     async with proxied_cluster(ByteLabeller()) as cluster:
-        delay = Effect.on_message(ord("b"))
+        delay = Effect(all_traffic, selects_by_label=True, message_id=ord("b"))
         delay.delay = lambda _random: LONG_DELAY_S
         cluster.network.add_effect(delay)
         async with cluster.connect() as first, await cluster.accept() as held:

@@ -177,7 +177,8 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     @property
     def met_no_traffic(self) -> bool:
         """Whether this row ends a network fault that affected nothing."""
-        return self.phase == "healed" and not self.touched and self.kind in ("partition", "delay", "reset")
+        is_network_fault = self.kind in ("partition", "delay", "reset", "half-open")
+        return self.phase == "healed" and not self.touched and is_network_fault
 
 
 @dataclass(frozen=True)

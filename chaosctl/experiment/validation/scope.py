@@ -149,7 +149,7 @@ class Scope:
     def _reject_service_faults(self, fault: FaultTable, path: KeyPath) -> None:
         if getattr(fault, "signal", None) == "TERM":
             self.diagnostics.add((*path, "signal"), '"TERM" needs a service.')
-        if fault.kind == "reset":
+        if fault.needs_connections:
             self.diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
 
     # Names. Each `check_*` method reports an invalid `word` at `path`.

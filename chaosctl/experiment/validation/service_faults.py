@@ -94,8 +94,13 @@ def check_service_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     match = getattr(fault, "match", None)
     selects_messages = bool(match or getattr(fault, "message", None))
     hits_single_messages = scope.has_labels and selects_messages
-    if fault.kind == "reset" and affects_clients(fault) and not hits_single_messages:
+    if fault.needs_connections and affects_clients(fault) and not hits_single_messages:
         scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
+    is_on_packets = transport_of(scope.experiment) == "packets"
+    if fault.kind == "half-open" and is_on_packets:
+        scope.diagnostics.add((*path, "kind"), 'needs network = "streams". Use a partition with a power cut.')
+    if getattr(fault, "burst", None) and (is_on_packets or not scope.has_labels):
+        scope.diagnostics.add((*path, "burst"), 'needs an application with network = "streams".', at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
         scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
 

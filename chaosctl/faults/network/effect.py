@@ -17,6 +17,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from chaosctl.experiment.latency import Sampler
+from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import Link, LinkEnds, MessageInTransit
 from chaosctl.support.units import NS_PER_S
 
@@ -35,6 +36,8 @@ class Effect:
     """If set, select only the message with this ID, and ignore `matches`, `skip` and `limit`."""
     selects_by_label: bool = False
     """Whether it selects messages inside a TCP stream, such as a COMMIT (labelled.py), and not the stream's chunks."""
+    needs_id: bool = False
+    """Select only the labelled messages that belong to a client's request."""
     skip: int = 0
     """Number of matching messages to leave alone first."""
     limit: int | None = None
@@ -48,6 +51,8 @@ class Effect:
     """Drop all messages, including those in transit."""
     reset: float = 0.0
     """Probability that a message is dropped and its connection is reset."""
+    forgets: bool = False
+    """The server forgets a connection without telling its client: in place of a reset, or else each that is open."""
     loss: float = 0.0
     """Probability that a message is lost."""
     duplicate: float = 0.0
@@ -80,9 +85,13 @@ class Effect:
         self.held_messages: list[HeldMessage] = []
 
     @classmethod
-    def on_message(cls, message_id: int, *, reset: float = 0.0) -> Effect:
-        """Return an effect on one labelled message."""
-        return cls(lambda _source, _dest, _type: True, selects_by_label=True, message_id=message_id, reset=reset)
+    def on_message(cls, message: LabelledMessage, *, reset: float = 0.0) -> Effect:
+        """Return an effect on one labelled message. Without its `message_id`, it selects all that are like this one."""
+
+        def is_alike(source: str, dest: str, label: str) -> bool:
+            return (source, dest, label) == (message.source, message.dest, message.label)
+
+        return cls(is_alike, selects_by_label=True, message_id=message.id, reset=reset)
 
     @property
     def is_packet_level(self) -> bool:

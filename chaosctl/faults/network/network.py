@@ -15,7 +15,7 @@ packets between nodes. This class then passes each effect on to that process.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Final, Literal, Protocol
 
@@ -63,6 +63,8 @@ class Network:
         """The nodes that the TCP proxy has forwarded a connection to. The runner reports servers that nobody used."""
         self.power_cuts: Counter[str] = Counter()
         """How often each node has lost power. The proxy sees from it that the sender of a connection is gone."""
+        self.forget_connections: Callable[[Effect], None] = lambda _effect: None
+        """Set by the TCP proxy. It leaves the connections half-open that an effect selects, even the idle ones."""
 
     def delegate_to(self, packets: PacketNetwork) -> None:
         """Let `packets` carry the traffic between nodes. Only the messages of clients then pass this class.
@@ -110,7 +112,7 @@ class Network:
         delay_ns = 0
         is_reset = False
         for effect in self._effects:
-            if not effect.selects_by_label or not effect.selects(message):
+            if not effect.selects_by_label or (effect.needs_id and not labelled.ids) or not effect.selects(message):
                 continue
             if effect.delay is not None:
                 delay_ns += to_ns(effect.delay(self._random))
@@ -118,6 +120,7 @@ class Network:
                 labelled.faults.add(effect.occurrence)
             elif self._random.random() < effect.reset:
                 is_reset = True
+                labelled.is_lost_silently = effect.forgets
                 effect.affected_count += 1
                 labelled.faults.add(effect.occurrence)
             self._notify_spent([effect])
@@ -181,6 +184,8 @@ class Network:
             affects_packets = self._packet_network.add_effect(effect)
             if affects_packets and effect.is_packet_level:
                 return  # The effect must not also lose or duplicate the requests of clients. See `delegate_to`.
+        if effect.forgets and not effect.selects_by_label:
+            self.forget_connections(effect)
         self._effects.append(effect)
         if effect.cut:
             self._cuts.append(effect)

@@ -211,6 +211,9 @@ class Trials:
             if is_delay and planned.occurrence_count:
                 await self._overtake(request, nursery)
             is_overtaken.set()
+        for _ in range(planned.fault.extra_requests()):
+            if planned.active_count:
+                await self.client.send(self.client.new_requests(request.f)[0])
         await self.clock.wait_while(self.schedule.is_busy)
 
     async def _overtake(self, request: Invocation, nursery: trio.Nursery) -> None:

@@ -8,6 +8,9 @@ to the receiver at that time:
 Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
 again until it has healed. Only a reset, or a power cut of the sender, loses them.
 
+A side that has lost power, or that a fault makes forget the connection, sends nothing more. The connection is then
+*half-open*: the other side gets a reset only when it sends something (RFC 9293, section 3.5.1).
+
 A fault can also aim at one message of an application, such as a COMMIT. A `Labeller` finds those messages in the bytes.
 The pipe then splits the bytes in front of that message, so that the earlier ones still arrive on time.
 
@@ -21,7 +24,7 @@ import socket
 import struct
 import termios
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
@@ -58,6 +61,9 @@ MAX_FLUSH_S = 1.0
 
 FLUSH_POLL_S = 0.005
 
+KEEP_ALIVE_S = 1.0
+"""A socket with keep-alive counts as probing after this time. Its own setting may be two hours, which no run lasts."""
+
 MAX_AMBIGUOUS_CONNECTIONS = 10
 """With more ambiguous connections than this, the proxy reports that faults hit the wrong links.
 
@@ -71,6 +77,8 @@ class _Flag(Enum):
     SYN = auto()
     FIN = auto()
     RST = auto()
+    SILENCE = auto()
+    """No flag of TCP: the server forgets the connection at this point of the stream."""
 
 
 _Segment = bytes | _Flag
@@ -84,8 +92,8 @@ class _Part:
     messages: list[LabelledMessage] = field(default_factory=list)
     delay_ns: int = 0
     """The delay that a fault adds to these bytes."""
-    is_reset: bool = False
-    """Whether a fault resets the connection in their place."""
+    ending: _Flag | None = None
+    """How a fault ends the connection in their place."""
 
 
 class _InFlight(NamedTuple):
@@ -122,7 +130,7 @@ class ProxyContext:
             )
 
 
-@dataclass
+@dataclass(eq=False)
 class Endpoint:
     """The proxy's socket to one side of a connection. `nodes` has that side's node, or all that it may be."""
 
@@ -130,6 +138,8 @@ class Endpoint:
     nodes: list[str]
     stopped_receiving: trio.Event = field(default_factory=trio.Event)
     was_reset: bool = False
+    has_forgotten: trio.Event = field(default_factory=trio.Event)
+    """Set to end the connection without telling the other side."""
 
     async def receive(self) -> bytes:
         """Return the next data; nothing after a close or a reset."""
@@ -157,8 +167,9 @@ class Endpoint:
 
     def reset(self) -> None:
         """Close with a linger time of 0, which sends a reset. See socket(7)."""
-        self.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        self.stream.socket.close()
+        if self.stream.socket.fileno() >= 0:
+            self.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            self.stream.socket.close()
 
     def is_open(self) -> bool:
         (state,) = self.stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)  # The first byte of struct tcp_info.
@@ -231,8 +242,8 @@ class Pipe:
         """Transmit the sender's data, followed by its close, its reset, or both."""
         while data := await self._sender.receive():
             for part in self._split_at_faults(data):
-                if part.is_reset:
-                    await self._transmit(_Flag.RST)  # Behind the earlier messages, which still arrive.
+                if part.ending is not None:
+                    await self._transmit(part.ending)  # Behind the earlier messages, which still arrive.
                     return
                 await self._transmit_data(part.data, part.messages, part.delay_ns)
 
@@ -251,8 +262,11 @@ class Pipe:
                 if message.hold is not None:
                     await message.hold()  # A fault may keep the message back until some condition holds.
 
-            if segment is _Flag.RST:
+            if segment in (_Flag.RST, _Flag.SILENCE):
                 await self._receiver.flush()
+                if segment is _Flag.SILENCE:
+                    server = self._receiver if self._from_client else self._sender
+                    server.has_forgotten.set()
                 raise ConnectionResetError
             await self._receiver.send(segment)
             if self._labelled_connection is not None and not self._receiver.stopped_receiving.is_set():
@@ -263,6 +277,23 @@ class Pipe:
 
             self._in_flight_bytes -= _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
             self._window_waiters.unpark()
+
+    async def stop_when_forgotten(self) -> None:
+        """End the forwarding when the sender forgets the connection."""
+        await self._sender.has_forgotten.wait()
+        raise ConnectionResetError
+
+    async def wait_while_half_open(self, has_keep_alive: Callable[[Endpoint], Awaitable[bool]]) -> None:
+        """If the receiver has forgotten the connection, wait until bytes, a close or a keep-alive probe reach it."""
+        if not self._receiver.has_forgotten.is_set():
+            return
+        self._receiver.reset()
+        with trio.move_on_after(KEEP_ALIVE_S) as silence:
+            await self._sender.receive()
+        if silence.cancelled_caught and not await has_keep_alive(self._sender):
+            await self._sender.receive()
+        while self._is_partitioned():
+            await self._context.sleep(RETRANSMIT_NS)
 
     def _split_at_faults(self, data: bytes) -> list[_Part]:
         """Split received bytes, so that a new part begins at each message that a fault hits.
@@ -284,10 +315,11 @@ class Pipe:
             if is_reset or delay_ns:
                 boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
                 parts[-1].data = data[part_start:boundary]
-                parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0, is_reset=is_reset))
+                parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0))
                 part_start = boundary
             parts[-1].messages.append(message)
             if is_reset:
+                parts[-1].ending = _Flag.SILENCE if message.is_lost_silently else _Flag.RST
                 break
         return parts
 
@@ -326,7 +358,10 @@ class Pipe:
             for message in messages:
                 message.faults.update(*(delivery.faults for delivery in deliveries))
             self._count_if_ambiguous(deliveries)
-            if self._has_sender_lost_power() or any(delivery.dropped == RESET for delivery in deliveries):
+            if self._has_sender_lost_power():
+                self._sender.has_forgotten.set()
+                raise ConnectionResetError
+            if any(delivery.dropped == RESET for delivery in deliveries):
                 raise ConnectionResetError
             # The segment must get through on every possible link, and the slowest one decides when it arrives.
             if all(delivery.deliver_at for delivery in deliveries):
@@ -368,6 +403,7 @@ async def forward(requests: Pipe, responses: Pipe) -> None:
         for pipe in (requests, responses):
             nursery.start_soon(pipe.read)
             nursery.start_soon(pipe.deliver)
+            nursery.start_soon(pipe.stop_when_forgotten)
         await requests.closed.wait()
         await responses.closed.wait()
         nursery.cancel_scope.cancel()

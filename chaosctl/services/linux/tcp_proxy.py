@@ -23,13 +23,15 @@ from functools import partial
 
 import trio
 
-from chaosctl.faults.network.network import Network
+from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.network.network import TCP_DATA, Network
 from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
 from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.outside_connections import OutsideConnections
 from chaosctl.services.linux.ports import Address, PortMapping, PortReservations
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext, forward
+from chaosctl.services.linux.tcp_table import parse_tcp_table
 
 HOST = "127.0.0.1"
 LISTEN_BACKLOG = 512
@@ -60,6 +62,7 @@ class TcpProxy:
     def __init__(self, nodes: Sequence[str], port_numbers: Sequence[int], *, is_private: bool = False) -> None:
         self._nodes = list(nodes)
         self._ports: list[_ProxyPort] = []
+        self._server_by_client: dict[Endpoint, Endpoint] = {}  # The connections that are being forwarded.
         self.port_mappings: dict[tuple[str, int], PortMapping] = {}
         """By node, and by the number that the experiment file gives the port."""
 
@@ -94,6 +97,7 @@ class TcpProxy:
         if not self._ports:
             return
         context = ProxyContext(network, clock, report, labeller)
+        network.forget_connections = self._forget_connections
         owners = self._open_socket_owners(root_pids)
         async with trio.open_nursery() as nursery:
             if len(self._nodes) > 1:
@@ -137,16 +141,39 @@ class TcpProxy:
             labels = context.labeller.open(client.nodes, port.node) if context.labeller else None
             requests = Pipe(context, client, server, labels, from_client=True)
             responses = Pipe(context, server, client, labels, from_client=False)
+            is_broken = False
             try:
                 # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
                 await requests.handshake()
                 await server.stream.socket.connect((HOST, port.inside_port))
+                self._server_by_client[client] = server
                 await forward(requests, responses)
             except* OSError:
-                client.reset()
-                server.reset()
+                is_broken = True
+            self._server_by_client.pop(client, None)
             if labels is not None:
                 labels.close()
+            if is_broken:
+                half_open_pipe = requests if server.has_forgotten.is_set() else responses
+                await half_open_pipe.wait_while_half_open(self._has_keep_alive)
+                client.reset()
+                server.reset()
+
+    def _forget_connections(self, effect: Effect) -> None:
+        """Make the servers forget the open connections that an effect selects."""
+        for client, server in self._server_by_client.items():
+            if all(effect.matches(source, server.nodes[0], TCP_DATA) for source in client.nodes):
+                server.has_forgotten.set()
+                effect.affected_count += 1
+
+    async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
+        """Return whether the program at this side has turned on keep-alive. True if it has gone meanwhile."""
+        try:
+            ports = (endpoint.stream.socket.getpeername()[1], endpoint.stream.socket.getsockname()[1])
+        except OSError:
+            return True
+        table = await trio.to_thread.run_sync(self._loopback.tcp_table)
+        return any(row.has_keep_alive for row in parse_tcp_table(table) if (row.local_port, row.remote_port) == ports)
 
     async def _identify_client(
         self, client: trio.SocketStream, port: _ProxyPort, owners: SocketOwners, context: ProxyContext

@@ -18,6 +18,8 @@ ESTABLISHED = 1
 LISTEN = 10
 ALL_STATES = range(256)
 
+KEEP_ALIVE_TIMER = "02"
+
 HEX_DIGITS_PER_WORD = 8
 
 
@@ -28,6 +30,8 @@ class TcpSocket(NamedTuple):
     remote_host_hex: str
     remote_port: int
     state: int
+    has_keep_alive: bool
+    """Whether the socket will probe its silent peer. False while it waits for an acknowledgement."""
     inode: int
     """A process that has the socket open has a link to "socket:[inode]" in /proc/pid/fd."""
 
@@ -54,7 +58,7 @@ def read_tcp_table(pid: int | None = None) -> bytes:
 def parse_tcp_table(table: bytes, states: Container[int] = ALL_STATES) -> Iterator[TcpSocket]:
     """Yield the sockets that are in one of these states."""
     for line in table.decode().splitlines():
-        _slot, local, remote, state, _queues, _timer, _retries, _user, _timeout, inode, *_ = line.split()
+        _slot, local, remote, state, _queues, timer, _retries, _user, _timeout, inode, *_ = line.split()
         is_heading = not inode.isdecimal()
         if is_heading or int(state, 16) not in states:
             continue
@@ -65,6 +69,7 @@ def parse_tcp_table(table: bytes, states: Container[int] = ALL_STATES) -> Iterat
             remote_host_hex=remote_host,
             remote_port=int(remote_port, 16),
             state=int(state, 16),
+            has_keep_alive=timer.startswith(KEEP_ALIVE_TIMER),
             inode=int(inode),
         )
 
