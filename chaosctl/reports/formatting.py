@@ -128,6 +128,13 @@ def span_text(seconds: float) -> str:
     return f"{_three_digits(seconds)} s" if seconds >= 1 else f"{_three_digits(seconds * 1000)} ms"
 
 
+def time_ticks(end_ns: int, max_steps: int) -> list[tuple[int, str]]:
+    """Return the round times from 0 to `end_ns` that label an axis, each with its label."""
+    round_steps_ns = (size * 10**power for power in range(20) for size in (1, 2, 5))  # 1, 2, 5, 10, 20, ...
+    step_ns = next(step_ns for step_ns in round_steps_ns if end_ns <= max_steps * step_ns)
+    return [(time_ns, f"{format_number(time_ns / NS_PER_S)} s") for time_ns in range(0, end_ns + 1, step_ns)]
+
+
 def space_units(durations: str) -> str:
     """Put a space before duration units: "10ms to 2s" becomes "10 ms to 2 s"."""
     return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)

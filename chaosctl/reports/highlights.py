@@ -15,8 +15,7 @@ is a phase (before, during or after the faults), a side of a partition, or one k
 
 from collections import Counter
 from collections.abc import Iterator
-
-import msgspec
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -43,7 +42,7 @@ LATENCY_RISE = 2
 PHASES = ("before", "faults", "after")
 
 
-class Highlight(msgspec.Struct, frozen=True):
+class Highlight(NamedTuple):
     """One key metric: its name, its value, and what to compare it with."""
 
     name: str

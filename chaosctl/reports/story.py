@@ -55,11 +55,6 @@ class Story(msgspec.Struct, frozen=True):
     next_command: str
 
     @property
-    def next_intro(self) -> str:
-        """The words before `next_command`."""
-        return "the evidence below, or " if self.verdict == "fail" else ""
-
-    @property
     def tone(self) -> str:
         """Return how to colour the verdict: an expected failure is neither good nor bad, an unexpected pass is bad."""
         if self.is_expected:

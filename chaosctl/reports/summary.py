@@ -61,18 +61,12 @@ class ResultLine(msgspec.Struct, frozen=True):
     text: str
 
 
-class MetricRow(msgspec.Struct, frozen=True):
-    """One slice of a metric, with a formatted value per phase. A phase without a sample has ""."""
-
-    name: str
-    values: tuple[str, ...]
-
-
 class MetricTable(NamedTuple):
     """Metrics with one column per phase."""
 
     phases: tuple[str, ...]
-    rows: list[MetricRow]
+    rows: list[tuple[str, ...]]
+    """The name of a slice, and its value in each phase. A phase without a sample has ""."""
     notes: list[str]
     """Sentences to print below the table."""
 
@@ -135,7 +129,7 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     has_faults = any(row.phase == "applied" for row in run.recording.faults)
     phases = PHASE_COLUMNS if has_faults else ("all",)
     metrics = run.metrics or RunMetrics()
-    rows: list[MetricRow] = []
+    rows: list[tuple[str, ...]] = []
     zeros: list[str] = []
     names = _metrics_in_registry_order(metrics) if show_all else main_metrics(run)
     for name in names:
@@ -143,14 +137,14 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
         values = [value for value in metric.values if not value.f and not value.node]
         if not show_all:
             values = [value for value in values if not value.side]
-        for row in _metric_rows(run, name, metric, values, phases):
-            if set(row.values) - {"", format_metric(0, metric.unit)}:
-                rows.append(row)
-            elif any(row.values) and name != "operations":
-                zeros.append(row.name)
+        for label, cells in _metric_rows(run, name, metric, values, phases):
+            if set(cells) - {"", format_metric(0, metric.unit)}:
+                rows.append((label, *cells))
+            elif any(cells) and name != "operations":
+                zeros.append(label)
 
     notes = [f"Zero throughout: {'; '.join(zeros)}."] if zeros else []
-    if run.recording.info.grace and any(row.name.startswith("operations") for row in rows):
+    if run.recording.info.grace and any(label.startswith("operations") for label, *_ in rows):
         notes.append("Counts include the grace period. Overall shares, rates and latencies do not.")
     return MetricTable(phases, rows, notes)
 
@@ -172,31 +166,18 @@ def main_metrics(run: StoredRun) -> list[str]:
     return available[:MAX_METRICS]
 
 
-def thresholds_by_cell(run: StoredRun) -> dict[tuple[str, str], list[ResultLine]]:
-    """Return the thresholds for each cell of the metrics table, keyed by row name and phase."""
-    by_cell: dict[tuple[str, str], list[ResultLine]] = {}
-    thresholds = run.verdict.thresholds if run.verdict is not None else []
-    for threshold in thresholds:
-        if not threshold.f:
-            label = _row_name(run, threshold.metric, threshold.type, threshold.side)
-            bounds = format_bounds(threshold.min, threshold.max, unit_of(run, threshold.metric))
-            line = ResultLine(threshold.result, label, bounds)
-            by_cell.setdefault((label, threshold.phase), []).append(line)
-    return by_cell
-
-
 def _metric_rows(
     run: StoredRun, name: str, metric: MeasuredMetric, values: Sequence[MeasuredValue], phases: Sequence[str]
-) -> Iterator[MetricRow]:
-    """Yield a row for each side and type among the values of one metric."""
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield a name and a cell per phase for each side and type among the values of one metric."""
     slices: dict[tuple[str, str], dict[str, MeasuredValue]] = {}
     for value in values:
         by_phase = slices.setdefault((value.side, value.type), {})
         by_phase[value.phase] = value
     for side, value_type in sorted(slices, key=_slice_order):
         by_phase = slices[side, value_type]
-        cells = tuple(_format_cell(metric, by_phase.get(phase)) for phase in phases)
-        yield MetricRow(_row_name(run, name, value_type, side), cells)
+        cells = [_format_cell(metric, by_phase.get(phase)) for phase in phases]
+        yield _row_name(run, name, value_type, side), cells
 
 
 def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:

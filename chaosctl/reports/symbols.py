@@ -1,10 +1,9 @@
 """The characters that text reports draw with, in Unicode and in an ASCII fallback.
 
-    UNICODE   ✓ ✗   ··██▂__▆██   n1────══
-    ASCII     + x   ..##2008##   n1----==
+    UNICODE   ✓ ✗   ··██▂__▆██
+    ASCII     + x   ..##2008##
 
-These are two verdicts, availability over time, and a leader's row. Availability is the share of operations that were
-answered in time.
+These are two verdicts, and availability over time: the share of operations that were answered in time.
 """
 
 from dataclasses import dataclass
@@ -24,14 +23,6 @@ class Symbols:
     """No operation was due."""
     fault: str
     """A fault is active."""
-    one_leader: str
-    """Exactly one node leads."""
-    several_leaders: str
-    """Several nodes believe that they lead."""
-    rule: str
-    """A horizontal line."""
-    arrow: str
-    """Points from a sender to a receiver, or from a request to its answer."""
 
     def level(self, share: float | None) -> str:
         """Return the symbol for an availability from 0 to 1. `share` is None if the clients had nothing to send.
@@ -54,10 +45,6 @@ UNICODE = Symbols(
     outage="_",
     idle="·",
     fault="█",
-    one_leader="─",
-    several_leaders="═",
-    rule="─",
-    arrow="→",
 )
 
 ASCII = Symbols(
@@ -66,10 +53,6 @@ ASCII = Symbols(
     outage="0",
     idle=".",
     fault="#",
-    one_leader="-",
-    several_leaders="=",
-    rule="-",
-    arrow="->",
 )
 
 

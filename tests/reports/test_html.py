@@ -54,14 +54,9 @@ def test_verdict_comes_first(open_page, store):
     assert "chaosctl report --transcript" in next_step, "the page itself is open already"
 
 
-def test_threshold_is_marked_next_to_its_metric(open_page, store):
-    browser = open_page(store(*failed_run()))
-    headings = [cell.text for cell in browser.find_elements(By.CSS_SELECTOR, ".metrics thead th")]
-    row = browser.find_element(By.XPATH, "//table[@class='metrics']//tr[th[starts-with(., 'availability')]]")
-    cells = [cell.text for cell in row.find_elements(By.TAG_NAME, "td")]
-    during_faults = cells[headings.index("faults")]
-    assert during_faults.endswith("✗ at least 95 %")
-    assert [cell for cell in cells if "at least" in cell] == [during_faults]
+def test_missed_threshold_is_listed_with_its_value(open_page, store):
+    row = open_page(store(*failed_run())).find_element(By.XPATH, "//section[h2='Thresholds']//tr")
+    assert row.text.startswith("✗ fail availability (faults) 94.99 %, threshold: at least 95 %")
 
 
 def test_page_has_no_requests_or_console_errors(open_page, store):
@@ -206,7 +201,7 @@ def test_narrow_screen_stays_readable(open_page, store):
     browser = open_page(store(*failed_run()))
     browser.set_window_size(500, 900)  # The narrowest window that Chromium makes.
     script = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
-    fits, width = browser.execute_script(script, browser.find_element(By.ID, "nodes"))
+    fits, width = browser.execute_script(script, browser.find_element(By.ID, "operations"))
     browser.set_window_size(1200, 900)
     assert fits
     assert width >= 640

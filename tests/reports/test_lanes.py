@@ -21,11 +21,11 @@ def stale_read(value=1, **fault) -> RecordingBuilder:
     return run.call("read", 40, 50, result=value, client="c2").fault(15, 35, **fault)
 
 
-def picture_violation(run: RecordingBuilder, max_bars: int = MAX_OPERATIONS):
+def picture_violation(run: RecordingBuilder):
     recording = run.recording()
     contradiction = judge_check("linearizable", recording).contradiction
     assert contradiction is not None
-    return picture_of(recording, contradiction, max_bars)
+    return picture_of(recording, contradiction)
 
 
 def test_one_lane_per_client_with_the_bad_read_marked():
@@ -72,7 +72,6 @@ def test_a_long_history_is_drawn_from_its_end():
         run.call("write", 10 * number, 10 * number + 5, value=number, client="c0")
     run.call("read", 4000, 4010, result=0, client="c1")
 
-    assert len(picture_violation(run).lanes["c0"]) <= MAX_OPERATIONS
-    short = picture_violation(run, max_bars=16)
-    assert sum(map(len, short.lanes.values())) <= 16
+    short = picture_violation(run)
+    assert sum(map(len, short.lanes.values())) <= MAX_OPERATIONS
     assert [bar.role for bar in short.lanes["c1"]] == ["stuck"], "the operation itself is in every picture"

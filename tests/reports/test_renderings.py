@@ -14,7 +14,6 @@ from rich.console import Console
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.report import report
 from chaosctl.reports.ci import document, junit, markdown
-from chaosctl.reports.evidence import MAX_ROWS
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full
 from chaosctl.support.errors import BadInput
@@ -72,15 +71,6 @@ def test_evidence_has_expectation_findings_and_fault(store):
     assert "evidence 4.500 s n1 and n2 led term 1" in text
     assert 'fault partition "split" isolates n1 from 4.000 s to 6.000 s' in text
     assert "next chaosctl report --transcript --from 0ms --to 4501ms" in text
-
-
-def test_full_report_shows_log_rows(store):
-    text = unwrapped(terminal_report(store(*failed_run()), width=400, show_all=True))
-    assert "operation 0: 0.000 s c0 at n1: read" in text
-    assert text.count("operation 0:") == 1, "an operation named by both of its rows is shown once"
-    assert "event n2/0/1: 4.500 s n2 became_leader term 1" in text
-    assert "dropped 4.401 s (cut)" in text
-    assert "fault split (partition) n1 | n2,n3: applied 4.000 s, healed 6.000 s" in text
 
 
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
@@ -169,14 +159,6 @@ def test_metrics_table_has_phases_and_sides(store):
     line = next(line for line in report.splitlines() if line.startswith("operations, failed, minority side"))
     assert line.split()[-2:] == ["40", "40"]
     assert re.search("Zero throughout: .*availability in 1 s, minority side", report)
-
-
-def test_long_evidence_is_truncated(store):
-    builder, verdict = failed_run()
-    invocations = list(range(0, 400, 2))  # Every other row of the history is a completion.
-    verdict["checks"]["election-safety"]["evidence"][0]["operations"] = invocations
-    text = terminal_report(store(builder, verdict), width=200, show_all=True)
-    assert f"and {len(invocations) - MAX_ROWS} more" in text
 
 
 def test_missing_rows_are_ignored(store):

@@ -4,10 +4,8 @@ Each test builds a recording by hand, with times in milliseconds, and compares t
 """
 
 import io
-import json
 import re
 
-import msgspec
 import pytest
 from rich.console import Console
 
@@ -77,14 +75,12 @@ def test_longest_unavailability_names_its_operation_and_side(store):
     run.experiment.highlight = ["longest-unavailability"]
     outage = story_of(run).metrics[1]
     assert (outage.value, outage.note) == ("0.992 s", "read, minority side, from 1.000 s")
-    assert "longest-unavailability (read, minority side)" in [
-        row.name for row in metric_table(run, show_all=False).rows
-    ]
+    assert "longest-unavailability (read, minority side)" in [row[0] for row in metric_table(run, show_all=False).rows]
 
 
 def test_no_row_of_metrics_is_all_zeros(store):
     table = metric_table(store(run_with_isolated_node(), PASS), show_all=True)
-    assert all(re.search("[1-9]", "".join(row.values)) for row in table.rows)
+    assert all(re.search("[1-9]", "".join(row[1:])) for row in table.rows)
     assert "availability in 1 s, minority side;" in table.notes[0]
 
 
@@ -99,7 +95,7 @@ def test_a_run_with_three_operations_has_no_charts(store):
     builder = RunBuilder().call(0, 5).call(100, 5).call(200, 5).event(1, "n1", "became_leader", term=1)
     run = store(builder.fault(FAULT_START_MS, FAULT_END_MS, targets=["n1"]), PASS)
     assert not timeline(run, 100, UNICODE)
-    assert not re.search('<svg id="(operations|availability|nodes)"', page.render(run))
+    assert not re.search('<svg id="(operations|availability)"', page.render(run))
 
 
 def test_each_side_has_a_timeline_row(store):
@@ -158,32 +154,6 @@ def test_slowdown_is_shown(store):
     assert "real processes, 15 times slower than real time, seed 7" in story_of(run).tested
 
 
-def add_dropped_append(builder, at_ms, dest, entry):
-    """Add an "append" message from n1 that the first fault drops."""
-    # The msg_id equals the written value, so a search for that number alone would find the wrong message.
-    body = json.dumps({"type": "append", "msg_id": 42, "entry": entry})
-    message_id = len(builder.messages)
-    builder.message(at_ms, "n1", dest, id=message_id, type="append", body=msgspec.Raw(body.encode()))
-    builder.message(at_ms, "n1", dest, "dropped", id=message_id, why="cut", faults=[0])
-
-
-def test_evidence_names_the_lost_message(store):
-    builder = RunBuilder().fault(FAULT_START_MS, FAULT_END_MS, "partition", name="split", groups=[["n1", "n2"], ["n3"]])
-    builder.call(at_ms=1010, took_ms=9, f="write", value=[7, 42])
-    add_dropped_append(builder, 1011, "n2", entry=[7, 41])  # Another value.
-    add_dropped_append(builder, 1012, "n2", entry=[7, 42])  # Another node.
-    add_dropped_append(builder, 1013, "n3", entry=[7, 42])
-    builder.call(at_ms=1500, took_ms=5, node="n3", value=[7, None])
-
-    operations = builder.recording.operations
-    findings = [{"text": "it", "operations": [row.index], "time_ns": row.time} for row in operations]
-    check = {"result": "fail", "why": "n3 returned an old value.", "evidence": findings}
-    run = store(builder, PASS | {"verdict": "fail", "checks": {"linearizable": check}})
-
-    (explanation,) = explain_checks(run, UNICODE)
-    assert explanation.lost_message == '"append" message from n1 to n3 at 1.013 s, dropped by partition "split"'
-
-
 def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     busy = {"process": "n2", "delay_ns": 90 * MS, "timeout_ns": 20 * MS, "slowdown_needed": 7}
     builder = RunBuilder().call(at_ms=0, took_ms=5).event(9000, "runner", "machine_busy", role="runner", **busy)
@@ -210,9 +180,10 @@ def test_evidence_names_the_latest_fault(store, at_ms, fault):
     check = {"result": "fail", "why": "wrong.", "evidence": [{"text": "it", "time_ns": at_ms * MS}]}
     run = store(builder, PASS | {"verdict": "fail", "checks": {"x": check}})
 
-    (explanation,) = explain_checks(run, UNICODE)
-    assert fault in explanation.fault
-    assert explanation.fault.count("crash") <= 1
+    (explanation,) = explain_checks(run)
+    blamed = dict(explanation.rows)["fault"]
+    assert fault in blamed
+    assert blamed.count("crash") <= 1
 
 
 def test_likely_causes_are_named(store):

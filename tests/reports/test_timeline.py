@@ -1,8 +1,10 @@
-"""The text timeline of availability, faults and leaders.
+"""The text timeline of availability and faults.
 
 A row has a label and `signs`, one character per slice of time. The recordings last 10 s, and their times are in
 milliseconds.
 """
+
+import re
 
 import pytest
 
@@ -86,34 +88,11 @@ def test_refusals_count_as_in_availability(store):
     assert set(signs_by_label(run)["availability"]) <= {UNICODE.levels[-1], UNICODE.idle}
 
 
-def test_leaders_are_named_at_the_start_of_their_term(store):
-    builder = steady_run().event(0, "n1", "became_leader", term=1).event(3000, "n1", "stepped_down", term=1)
-    signs = signs_by_label(store(builder.event(6000, "n2", "became_leader", term=2)))["leader"]
-    assert signs.startswith("n1" + UNICODE.one_leader)
-    start = signs.index("n2")
-    assert signs[start - 5 : start] == " " * 5
-    assert abs(start / len(signs) - 0.6) < 0.02
-
-
-def test_two_leaders_are_marked(store):
-    builder = steady_run().event(0, "n1", "became_leader", term=1).event(3000, "n2", "became_leader", term=2)
-    signs = signs_by_label(store(builder))["leader"]
-    assert UNICODE.several_leaders in signs
-    assert signs.index("n2") > signs.index("n1")
-
-
-def test_short_term_does_not_hide_the_next_leader(store):
-    builder = steady_run(nodes=3).event(0, "n1", "became_leader", term=1)
-    builder.event(5000, "n2", "became_leader", term=2).event(5101, "n3", "became_leader", term=3)
-    signs = signs_by_label(store(builder))["leader"]
-    assert "n3" in signs
-
-
 @pytest.mark.parametrize("end_ms", [5, 300, 10_000, 3_600_000])
 def test_ticks_line_up_without_overlap(store, end_ms):
     builder = with_early_operations(RunBuilder(end_ms=end_ms))
     [axis] = [row for row in timeline(store(builder), 100, UNICODE) if row.kind == "axis"]
-    ticks = axis.signs.split()
+    ticks = re.findall(r"\S+ s", axis.signs)
     assert len(ticks) >= 3
     for tick in ticks:
         share_of_width = axis.signs.index(tick) / (98 - len(axis.label))  # Two spaces follow the label.

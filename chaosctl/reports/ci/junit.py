@@ -35,7 +35,7 @@ def render(run: StoredRun) -> str:
     suites = Element("testsuites", name="chaosctl")
     suite = SubElement(suites, "testsuite", name=story_of(run).name)
     _add_verdict_case(suite, run)
-    evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run, UNICODE)}
+    evidence_lines = {explanation.name: list(explanation.lines()) for explanation in explain_checks(run)}
     for check in summary.check_lines(run):
         _add_case(suite, run, "checks", check, evidence_lines.get(check.name, []))
     for threshold in summary.threshold_lines(run):

@@ -11,7 +11,7 @@ part of its text, so everything outside code blocks passes through `escape`.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from chaosctl.analysis.history.files.findings import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -28,6 +28,8 @@ from chaosctl.reports.terminal.timeline import legend, timeline
 
 TIMELINE_COLUMNS = 100
 """A timeline of this width fits on a GitHub page without scrolling."""
+
+LEFT, RIGHT = "---", "---:"
 
 _MARKUP_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 
@@ -47,19 +49,24 @@ def render(run: StoredRun) -> str:
 
 def render_baseline(comparison: BaselineComparison) -> str:
     """Return the section for a regression against the baseline."""
-    headings = tuple(heading.capitalize() for heading in baseline_text.COLUMNS)
-    table = [headings, ("---", "---:", "---:", "---:")]
-    table += [tuple(map(escape, row)) for row in baseline_text.table_rows(comparison)]
+    headings = [heading.capitalize() for heading in baseline_text.COLUMNS]
     # A backtick in a command would end its code span, and cannot be escaped there.
     steps = [f"- {step.purpose}: `{step.command.replace('`', '')}`" for step in baseline_text.next_steps(comparison)]
     blocks = [
         f"## {UNICODE.verdicts['fail']} FAIL: {escape(baseline_text.title(comparison))}",
         escape(baseline_text.regression_summary(comparison)),
-        "\n".join(f"| {' | '.join(row)} |" for row in table),
+        table([headings, *baseline_text.table_rows(comparison)]),
         *baseline_text.caveats_of(comparison),
         "\n".join(steps),
     ]
     return "\n\n".join(blocks) + "\n"
+
+
+def table(rows: Sequence[Sequence[str]], alignments: Sequence[str] = ()) -> str:
+    """Return a table whose first row has the headings. By default, all columns but the first are aligned right."""
+    headings, *body = (f"| {' | '.join(map(escape, row))} |" for row in rows)
+    alignments = alignments or [LEFT] + [RIGHT] * (len(rows[0]) - 1)
+    return "\n".join([headings, f"|{'|'.join(alignments)}|", *body])
 
 
 def escape(text: str) -> str:
@@ -92,36 +99,22 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
         yield _code_block(diagram_lines(diagram, UNICODE, width=100))
     if story.description:
         yield escape(story.description)
-    yield "\n".join(["| Time | Fact |", "|---:|---|", *map(_table_row, fact_rows(run, facts_of(run)))])
-
+    yield table([("Time", "Fact"), *fact_rows(run, facts_of(run))], (RIGHT, LEFT))
     if story.steps:
-        headings, *steps = map(_table_row, story.steps)
-        yield "\n".join([headings, "|---|---:|---|---|", *steps])
+        yield table(story.steps, (LEFT, RIGHT, LEFT, LEFT))
     yield from map(escape, story.not_tried)
-
     if story.metrics:
-        rows = [_table_row([metric.name, metric.value, metric.note]) for metric in story.metrics]
-        yield "\n".join(["| Metric | Value | |", "|---|---:|---|", *rows])
-
-
-def _table_row(cells: Iterable[str]) -> str:
-    return f"| {' | '.join(map(escape, cells))} |"
+        yield table([("Metric", "Value", ""), *story.metrics], (LEFT, RIGHT, LEFT))
 
 
 def _result_table(title: str, results: list[ResultLine]) -> list[str]:
-    if not results:
-        return []
-    rows = [
-        f"| {UNICODE.verdicts.get(row.result, '!')} {escape(row.result)} | {escape(row.name)} | {escape(row.text)} |"
-        for row in results
-    ]
-    return ["\n".join([f"### {title}", "", "| | | |", "|---|---|---|", *rows])]
+    rows = [(f"{UNICODE.verdicts.get(row.result, '!')} {row.result}", row.name, row.text) for row in results]
+    return [f"### {title}", table([("", "", ""), *rows], [LEFT] * 3)] if rows else []
 
 
 def _timeline_blocks(run: StoredRun) -> list[str]:
     rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, TIMELINE_COLUMNS, UNICODE)]
-    has_leader = run.recording.info.leader_event is not None
-    return ["### Timeline", _code_block([*rows, legend(UNICODE, has_leader=has_leader)])] if rows else []
+    return ["### Timeline", _code_block([*rows, legend(UNICODE)])] if rows else []
 
 
 def _code_block(lines: Iterable[str]) -> str:
@@ -132,20 +125,13 @@ def _code_block(lines: Iterable[str]) -> str:
 
 def _metric_blocks(run: StoredRun) -> list[str]:
     phases, rows, notes = summary.metric_table(run, show_all=False)
-    if not rows:
-        return list(map(escape, notes))
-    head = [
-        f"### {summary.metrics_title(run).capitalize()}",
-        "",
-        f"| | {' | '.join(phases)} |",
-        "|---|" + "---:|" * len(phases),
-    ]
-    return ["\n".join([*head, *(_table_row([row.name, *row.values]) for row in rows)]), *map(escape, notes)]
+    blocks = [f"### {summary.metrics_title(run).capitalize()}", table([("", *phases), *rows])] if rows else []
+    return [*blocks, *map(escape, notes)]
 
 
 def _evidence_blocks(run: StoredRun) -> list[str]:
     sections = []
-    for check in explain_checks(run, UNICODE):
+    for check in explain_checks(run):
         heading = f"### {UNICODE.verdicts.get(check.result, '!')} {escape(check.name)}: {escape(check.why)}"
         sections.append("\n".join([heading, "", *(f"- {escape(line)}" for line in check.lines())]))
     return sections

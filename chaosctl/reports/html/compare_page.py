@@ -109,7 +109,7 @@ def _availability_overlay(document: CompareDocument, first_run: RunLink | None) 
     columns = [column for column in document["columns"] if column["availability_over_time"]]
     last_points = [column["availability_over_time"][-1] for column in columns]
     end_s = max((time_s for time_s, _share in last_points), default=1)
-    scale = Scale(0, to_ns(end_s))
+    scale = Scale(to_ns(end_s))
 
     curves = [_curve(column, scale) for column in columns]
     ticks = [(_availability_y(percent / 100), f"{percent} %") for percent in (0, 25, 50, 75, 100)]

@@ -9,8 +9,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.reports.html import cycle, lanes
 
 
-def drawing_of(recording: Recording, check: CheckResult, max_operations: int = lanes.MAX_OPERATIONS) -> str | None:
-    """Return the check's drawing as SVG, or None if it has none. `max_operations` limits only that of `lanes`."""
+def drawing_of(recording: Recording, check: CheckResult) -> str | None:
+    """Return the check's drawing as SVG, or None if it has none."""
     if check.contradiction is not None:
-        return lanes.draw(lanes.picture_of(recording, check.contradiction, max_operations))
+        return lanes.draw(lanes.picture_of(recording, check.contradiction))
     return None if check.cycle is None else cycle.draw(recording, check.cycle)

@@ -29,7 +29,7 @@ from chaosctl.analysis.history.records import END_OF_TIME, Operation
 from chaosctl.reports.formatting import time_text
 from chaosctl.support.text import printable, printable_json
 
-MAX_OPERATIONS = 60
+MAX_OPERATIONS = 16
 
 MAX_LABEL_CHARS = 26
 """The tooltip has the full text."""
@@ -112,9 +112,9 @@ class Picture:
 # What to draw.
 
 
-def picture_of(recording: Recording, contradiction: Counterexample, max_operations: int = MAX_OPERATIONS) -> Picture:
+def picture_of(recording: Recording, contradiction: Counterexample) -> Picture:
     """Select and label the operations that show a contradiction."""
-    calls = _select_calls(list(_calls_until_contradiction(recording, contradiction)), contradiction, max_operations)
+    calls = _select_calls(list(_calls_until_contradiction(recording, contradiction)), contradiction)
     # The drawn rows get the positions 0, 1, 2, ... on the axis, so that the rows that are left out leave no gaps.
     rows = {row.index: row for call in calls for row in (call.invoked, call.last)}
     positions = {index: position for position, index in enumerate(sorted(rows))}
@@ -171,10 +171,10 @@ def _calls_until_contradiction(recording: Recording, contradiction: Counterexamp
             yield call if call.last.index <= contradiction.until else call._replace(completed=None)
 
 
-def _select_calls(calls: list[Call], contradiction: Counterexample, max_operations: int) -> list[Call]:
+def _select_calls(calls: list[Call], contradiction: Counterexample) -> list[Call]:
     """Choose the calls to draw: half are the latest involved in the contradiction, and half the latest overall."""
     involved = [call for call in calls if call.invoked.index in {*contradiction.involved, contradiction.stuck}]
-    selected = {call.invoked.index for call in (*involved[-max_operations // 2 :], *calls[-max_operations // 2 :])}
+    selected = {call.invoked.index for call in (*involved[-MAX_OPERATIONS // 2 :], *calls[-MAX_OPERATIONS // 2 :])}
     return [call for call in calls if call.invoked.index in selected]
 
 

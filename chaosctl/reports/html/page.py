@@ -9,7 +9,7 @@ for each bug that was found.
 
 from functools import cache
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
@@ -20,9 +20,9 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports import summary
-from chaosctl.reports.evidence import Explanation, explain_checks
+from chaosctl.reports.evidence import explain_checks
 from chaosctl.reports.facts import fact_rows, facts_of
-from chaosctl.reports.html import plots, timeline
+from chaosctl.reports.html import plots
 from chaosctl.reports.html.drawing import drawing_of
 from chaosctl.reports.html.sequence import draw
 from chaosctl.reports.html.timeline import MAX_BANDS, Scale, fault_bands
@@ -35,9 +35,6 @@ from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 
 TEMPLATES = Path(__file__).parent / "templates"
-
-MAX_PREVIEW_OPERATIONS = 8
-"""A drawing of this size fits on the page. The full drawing is in a collapsed section."""
 
 
 def render(run: StoredRun) -> str:
@@ -64,7 +61,7 @@ def tone_of(verdict: str, exit_code: int) -> str:
 
 def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
-    scale = Scale(0, max(1, phases.end_ns))
+    scale = Scale(max(1, phases.end_ns))
     story = story_of(run, report_option="--transcript")
     title = f"{story.verdict}: {story.name}"
     if run.baseline is not None and run.is_worse:
@@ -85,8 +82,7 @@ def _run_page(run: StoredRun) -> str:
         operations=plots.latency_plot(run, scale),
         has_charts=len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
         availability=plots.availability_rows(run.recording, scale),
-        nodes=timeline.node_lanes(run, phases, scale),
-        evidence=[_check_section(run, check) for check in explain_checks(run, UNICODE)],
+        evidence=[(one, _markup(drawing_of(run.recording, one.check))) for one in explain_checks(run)],
         folder=printable(str(run.folder)),
     )
 
@@ -124,21 +120,3 @@ def _environment() -> Environment:
 
 def _markup(svg: str | None) -> Markup | None:
     return None if svg is None else Markup(svg)  # noqa: S704 - a drawing escapes all that it shows.
-
-
-class _CheckSection(NamedTuple):
-    """The part of the page for a check that did not pass. `full_drawing` is set if `drawing` omits operations."""
-
-    explanation: Explanation
-    drawing: Markup | None
-    full_drawing: Markup | None
-
-
-def _check_section(run: StoredRun, explanation: Explanation) -> _CheckSection:
-    preview = drawing_of(run.recording, explanation.check, MAX_PREVIEW_OPERATIONS)
-    full_drawing = drawing_of(run.recording, explanation.check)
-    return _CheckSection(
-        explanation=explanation,
-        drawing=_markup(preview),
-        full_drawing=_markup(full_drawing) if full_drawing != preview else None,
-    )

@@ -19,14 +19,14 @@ from typing import NamedTuple
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.records import NOT_SENT, Operation
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.reports.formatting import format_metric, time_text
-from chaosctl.reports.html.timeline import MAX_LANES, Scale, operation_text
+from chaosctl.reports.html.timeline import Scale
 from chaosctl.reports.summary import overall_value
-from chaosctl.support.text import printable
+from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 RESULT_LABELS = {
@@ -50,6 +50,7 @@ BOTTOM_Y = 216
 NOT_SENT_Y = 8
 """An operation that was not sent has no latency, so it gets a row above the axis."""
 
+MAX_NODES = 40
 MAX_POINTS_PER_RESULT = 3000
 
 # With more points than that, those in one cell of a grid are drawn as one. The cells grow until few enough remain.
@@ -150,11 +151,11 @@ def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRo
             rows.append(AvailabilityRow(printable(node), spans))
     if len(rows) == 1:  # A row for the whole system would repeat it.
         return rows
-    if len(rows) > MAX_LANES:
+    if len(rows) > MAX_NODES:
         rows.sort(key=lambda row: _unavailable_area(row.spans), reverse=True)
 
     windows = availability_windows(recording, window_count, length_ns=length_ns)
-    return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_LANES]]
+    return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_NODES]]
 
 
 class _Point(NamedTuple):
@@ -165,7 +166,7 @@ class _Point(NamedTuple):
 
     @property
     def text(self) -> str:
-        return operation_text(self.call.invoked, self.call.completed) if self.call else "a broker lost this message"
+        return _operation_text(self.call.invoked, self.call.completed) if self.call else "a broker lost this message"
 
 
 class _LatencyAxis(NamedTuple):
@@ -211,6 +212,21 @@ def _window_length_ns(end_ns: int, ideal_count: int) -> int:
 def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
     """Rate how bad a row is: the width of each span, weighted by the share of its operations that were unavailable."""
     return sum((1 - span.share) * span.width for span in spans)
+
+
+def _operation_text(invoked: Operation, completed: Operation | None) -> str:
+    """Return an operation's tooltip: client, request, node, result and times."""
+    argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
+    request = f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}"
+    if completed is None:
+        return printable(f"{request}: no answer")
+    if completed.error and completed.error[0] == NOT_SENT:
+        return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
+
+    answer = completed.error if completed.error else completed.value
+    result = "" if answer is None else f" {printable_json(answer)}"
+    time_span = f"{time_text(invoked.time)} to {time_text(completed.time)}"
+    return printable(f"{request}: {completed.type}{result}, {time_span}")
 
 
 def _result_of(call: Call, demand: Demand) -> str:

@@ -32,7 +32,8 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     try:
         flow = first_request(run.recording, failed)
         diagram = diagram_of_request(flow) if flow else diagram_of_nodes(run.recording, failed)
-    except BadInput:  # A damaged log must not hide the verdict.
+    except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
+        run.recording.notes.append(str(error.diagnostics[0].what))
         return None
     if not diagram.lifelines or not diagram.steps:
         return None

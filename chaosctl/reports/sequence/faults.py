@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.records import EventRow, FaultRow
-from chaosctl.reports.fault_text import describe_fault
+from chaosctl.reports.fault_text import DATA_LOSS_BY_DISK_MODE, describe_fault
 from chaosctl.reports.sequence.diagram import Note, NoteKind, Rank
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -15,8 +15,6 @@ NODE_FAULTS = {
     "stall": ("one task stalls", "the stalled task resumes"),
 }
 """The faults that are drawn on the lifelines of their targets, with the words for their start and end."""
-
-DISK_LOSSES = {"wipe": "loses its disk", "lose-tail": "loses its last synced writes", "lose-unsynced": "loses power"}
 
 MAX_TRIGGER_NS = 5 * NS_PER_MS
 """A point that was reached so close to the start of a fault is the one that triggered it."""
@@ -69,6 +67,6 @@ def _circumstances(fault: FaultRow, events: Sequence[EventRow]) -> str:
             unsynced = [key for key in keys if not key.startswith("seen/")] or unsynced  # See `claim_request`.
     if unsynced and fault.kind == "crash":
         text += f"; not on disk: {', '.join(unsynced[:2])}"
-    if loss := DISK_LOSSES.get(str(fault.details.get("disk"))):
-        text += f", {loss}"
+    if loss := DATA_LOSS_BY_DISK_MODE.get(str(fault.details.get("disk"))):
+        text += f", losing {loss}"
     return text

@@ -59,8 +59,7 @@ class Scene:
 
 def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     """Return the scene of a failed check, or without one that of the first fault. Raises BadInput for a bad log."""
-    phases = Phases.of(recording)
-    scene = _scene_of_failure(recording, phases, failed) if failed else _scene_of_first_fault(recording, phases)
+    scene = scene_of_failure(recording, failed) if failed else _scene_of_first_fault(recording)
     workload = workload_calls(recording)
     is_short = len(workload) <= MAX_SCRIPTED_CALLS
     if is_short:
@@ -83,7 +82,8 @@ def choose_scene(recording: Recording, failed: CheckResult | None) -> Scene:
     return replace(scene, entries=entries, threads=threads)
 
 
-def _scene_of_first_fault(recording: Recording, phases: Phases) -> Scene:
+def _scene_of_first_fault(recording: Recording) -> Scene:
+    phases = Phases.of(recording)
     calls = workload_calls(recording)
     is_short = len(calls) <= MAX_SCRIPTED_CALLS
     faults = list(phases.faults[: MAX_FAULTS if is_short else 1])
@@ -98,7 +98,9 @@ def _scene_of_first_fault(recording: Recording, phases: Phases) -> Scene:
     return Scene(faults[0].start_ns, min([end_ns + MARGIN_NS, *next_start_ns]), faults)
 
 
-def _scene_of_failure(recording: Recording, phases: Phases, check: CheckResult) -> Scene:
+def scene_of_failure(recording: Recording, check: CheckResult) -> Scene:
+    """Return the faults to blame and the evidence to draw, without reading the log of messages."""
+    phases = Phases.of(recording)
     calls = _cited_calls(recording, check)
     times_ns = [finding.time_ns for finding in check.evidence if finding.time_ns is not None]
     times_ns += [row.time for call in calls for row in call.rows]

@@ -23,14 +23,13 @@ from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports import summary
-from chaosctl.reports.evidence import EvidenceLine, Explanation, explain_checks
+from chaosctl.reports.evidence import Explanation, explain_checks
 from chaosctl.reports.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.sequence import diagram_of
 from chaosctl.reports.story import run_argument, story_of
 from chaosctl.reports.summary import ResultLine
 from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.reports.terminal.parts import (
-    COLUMN_GAP,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
     diagram_block,
@@ -47,7 +46,7 @@ from chaosctl.reports.terminal.parts import (
 from chaosctl.reports.terminal.timeline import legend, timeline
 from chaosctl.support.text import printable
 
-TIMELINE_STYLES = {"fault": "red", "leader": "cyan", "axis": "dim"}
+TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
 
 MIN_SIDE_BY_SIDE_WIDTH = 110
 GAP_BETWEEN_RUNS = 4
@@ -63,7 +62,7 @@ def standard_console() -> Console:
 
 
 def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
-    """Print the report. `show_all` adds all facts and metrics, and the log rows behind the evidence."""
+    """Print the report. `show_all` adds all facts, thresholds and metrics."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
     console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
@@ -137,10 +136,10 @@ def _check_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bo
     """Return the evidence of each check that did not pass, the thresholds that were not met, and what passed."""
     parts: list[RenderableType] = []
     is_expected = run.verdict is not None and run.verdict.as_expected
-    for explanation in explain_checks(run, symbols):
+    for explanation in explain_checks(run):
         result = ResultLine(explanation.result, explanation.name, explanation.why)
         parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
-        parts += [_evidence_table(explanation, show_all=show_all), ""]
+        parts += [_evidence_table(explanation), ""]
 
     thresholds = [threshold for threshold in summary.threshold_lines(run) if threshold.result != "pass" or show_all]
     for threshold in thresholds:
@@ -165,31 +164,17 @@ def _result_heading(line: ResultLine, symbols: Symbols, width: int, *, is_expect
     return Group(name, paragraph_of(line.text, width))
 
 
-def _evidence_table(explanation: Explanation, *, show_all: bool) -> RenderableType:
+def _evidence_table(explanation: Explanation) -> RenderableType:
     """Lay out the labelled rows below a check that did not pass."""
     table = grid(Column(style="dim", no_wrap=True), Column(overflow="fold"), gap=EVIDENCE_GAP)
-    if explanation.expected:
-        table.add_row("expected", Text(explanation.expected, overflow="fold"))
-    if explanation.findings:
-        table.add_row("evidence", _findings_table(explanation.findings, show_all=show_all))
-    if explanation.lost_message:
-        table.add_row("lost", Text(explanation.lost_message, overflow="fold"))
-    if explanation.fault:
-        table.add_row("fault", Text(explanation.fault, overflow="fold"))
+    for label, text in explanation.rows:
+        table.add_row(label, Text(text, overflow="fold"))
 
     parts = [indented(table)] if table.row_count else []
     if explanation.next_command:  # It stays outside the table, which would wrap it, but lines up with the columns.
         label = "next".ljust(len("evidence") + EVIDENCE_GAP)
         parts.append(unwrapped_line(f"  {label}{explanation.next_command}"))
     return Group(*parts)
-
-
-def _findings_table(findings: Sequence[EvidenceLine], *, show_all: bool) -> RenderableType:
-    table = grid(Column(no_wrap=True), Column(overflow="fold"), gap=COLUMN_GAP)
-    for finding in findings:
-        log_rows = [Text(row, style="dim", overflow="fold") for row in finding.rows] if show_all else []
-        table.add_row(finding.time, Group(Text(finding.text, overflow="fold"), *log_rows))
-    return table
 
 
 def _passed_checks(names: Sequence[str], symbols: Symbols, width: int) -> RenderableType:
@@ -216,8 +201,7 @@ def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> Renderabl
         else:
             line.append(row.signs, style=TIMELINE_STYLES[row.kind])
         lines.append(line)
-    has_leader = run.recording.info.leader_event is not None
-    return Group(*lines, Text(legend(symbols, has_leader=has_leader), style="dim"), Text(""))
+    return Group(*lines, Text(legend(symbols), style="dim"), Text(""))
 
 
 def _availability_style(sign: str, symbols: Symbols) -> str:
@@ -232,8 +216,8 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
     """Return the metrics by phase: the main ones, or all."""
     phases, rows, notes = summary.metric_table(run, show_all=show_all)
     values_width = 0
-    for column, phase in enumerate(phases):
-        cells = [phase, *(row.values[column] for row in rows)]
+    for column, phase in enumerate(phases, 1):
+        cells = [phase, *(row[column] for row in rows)]
         values_width += max(map(len, cells)) + 1  # And the gap.
     name_width = max(MIN_METRIC_NAME_WIDTH, width - values_width - 1)
 
@@ -243,9 +227,8 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
         table.add_column(justify="right", overflow="fold")
     headings = phases if len(phases) > 1 else ("",)
     table.add_row(_title(summary.metrics_title(run)), *map(_title, headings))
-    for row in rows:
-        name = "\n".join(wrap(row.name, name_width))
-        table.add_row(Text(name), *map(Text, row.values))
+    for name, *values in rows:
+        table.add_row(Text("\n".join(wrap(name, name_width))), *map(Text, values))
 
     parts: list[RenderableType] = [table, *(Text(note, style="dim", overflow="fold") for note in notes)]
     omitted = len(run.metrics or {}) - summary.MAX_METRICS

@@ -37,9 +37,8 @@
   }
 
   // The operation that contradicts the others is the last one: it must be in view, also when its picture is unfolded.
-  function showEnds() {
-    for (const box of document.querySelectorAll(".scroll")) box.scrollLeft = box.scrollWidth;
+  for (const check of document.querySelectorAll("details:has(.scroll)")) {
+    const picture = check.querySelector(".scroll");
+    check.addEventListener("toggle", () => (picture.scrollLeft = picture.scrollWidth));
   }
-  for (const folded of document.querySelectorAll("details")) folded.addEventListener("toggle", showEnds);
-  showEnds();
 })();
