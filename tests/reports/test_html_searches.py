@@ -43,7 +43,7 @@ def test_comparison_has_table_and_plots(open_page_of):
     assert len(heads) == 3
     assert heads[2] == "nodes=5 ✗ failed"
     assert len(browser.find_elements(By.CSS_SELECTOR, "#overlay .curve")) == 2
-    assert len(browser.find_elements(By.CSS_SELECTOR, "rect.middle")) >= 4
+    assert len(browser.find_elements(By.CSS_SELECTOR, "rect.bar")) >= 2
 
     browser.find_element(By.XPATH, "//summary[contains(., 'Changes')]").click()
     changed = "//details//tr[th[contains(., 'messages-per-operation')]]/td[2]"
@@ -57,7 +57,7 @@ def test_sweep_shows_failures_and_metrics(open_page_of):
     browser = open_page_of("sweep", "--seeds", "4", "--workers", "1")
     assert "4 of 4 seeds failed" in browser.find_element(By.CLASS_NAME, "reason").text
     assert "latency-p99" in browser.find_element(By.CSS_SELECTOR, "table.texts").text
-    assert browser.find_elements(By.CSS_SELECTOR, "rect.spread")
+    assert "availability" in browser.find_element(By.CSS_SELECTOR, "table.numbers").text
     browser.find_element(By.LINK_TEXT, "seed 0").click()
     assert browser.find_elements(By.ID, "operations")
 

@@ -114,9 +114,9 @@ def test_metrics_are_not_rounded_up():
 
 def test_metrics_fit_a_narrow_terminal():
     metrics = {"longest-unavailability/all": QUANTILES, "availability/all": QUANTILES}
-    lines = sweep_text.render(ALL_PASSED | {"metrics": metrics}, ASCII, width=74).splitlines()[-3:]
+    lines = sweep_text.render(ALL_PASSED | {"metrics": metrics}, ASCII, width=52).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
-    assert max(map(len, lines)) <= 74
+    assert max(map(len, lines)) <= 52
 
 
 def test_determinism_shows_the_first_difference():

@@ -164,6 +164,7 @@ def test_lower_bound_is_marked():
         result.lower_bounds = ("takeover-time",)
     text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
     assert ">= 2 s x20 worse" in text
+    assert ">=: a lower bound" in text
 
 
 def test_partial_sample_shows_its_size():
@@ -235,9 +236,9 @@ def test_markdown_is_one_escaped_table():
     )
     document["columns"][1]["label"] = label("a|b*")
     text = render_markdown(document)
-    assert r"| | column-0 | a\|b\* |" in text
+    assert r"|  | column-0 | a\|b\* |" in text
     assert "| whole run, availability in 1 s | 50 % | 100 % |" in text
-    assert "| availability in 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
+    assert "| whole run, availability in 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
 
 
 def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
@@ -369,11 +370,6 @@ def test_runs_on_processes_are_kept_below_the_comparison(arguments):
     first, second = json.loads(command.stdout)["columns"]
     assert "1-nodes-1" in first["runs"][0]
     assert "2-nodes-2" in second["runs"][0]
-
-
-def test_detailed_legend_explains_the_sign_of_a_lower_bound():
-    document = as_document(comparison_of([make_result(0)], [make_result(0)]))
-    assert ">=:" in render(document, UNICODE, 80, details=True)
 
 
 def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):

@@ -3,9 +3,9 @@
 It is rendered from the command's JSON document, which calls each variant a column. From the top, the page has:
 
 - the availability of all variants over time, as curves on the same axes;
-- the short table, with the median of each metric over the seeds;
-- box plots of each metric in which the variants differ;
-- the detailed table, with each variant's difference from the first. It starts collapsed.
+- a table with the median of each metric over the seeds;
+- a bar chart of each metric in which the variants differ;
+- the table again, with each variant's difference from the first. It starts collapsed.
 
 `compare_text` supplies the rows of both tables, so they match those in the terminal.
 """
@@ -13,21 +13,18 @@ It is rendered from the command's JSON document, which calls each variant a colu
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from chaosctl.analysis.history.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, label_text
-from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, join_nonempty
+from chaosctl.reports.formatting import PHASE_LABELS, format_metric, join_nonempty
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.search_page import (
     MAX_ROWS,
     WORST_RUN_NOTE,
-    BoxPlot,
+    Bar,
+    BarChart,
     Curve,
     Header,
     Overlay,
-    Picture,
     RunLink,
     Table,
-    axis_end_for,
-    axis_labels,
-    axis_position,
     render_search_page,
 )
 from chaosctl.reports.html.timeline import Scale, fault_bands
@@ -40,11 +37,7 @@ from chaosctl.support.units import to_ns
 OVERLAY_HEIGHT = 200
 """SVG units between an availability of 0 and of 100 %."""
 
-
-BOX_PLOT_NOTE = "Box: minimum to maximum of all seeds. Blue mark: median. The last table has the differences."
-
-
-RATING_NOTE = " Worse and better: than the first row, by more than chance."
+BARS_NOTE = "Each bar is the median of the seeds. Worse and better: than the first row, by more than chance."
 
 
 def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mapping[int, RunLink]) -> str:
@@ -64,12 +57,13 @@ def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mappin
 
     links: list[str | RunLink] = ["worst run"]
     links += [runs.get(number, "-") for number in range(len(columns))]
-    short_rows = list(compare_text.short_rows(document, metrics))
-    legend = f"{compare_text.short_legend(document, short_rows)} {WORST_RUN_NOTE}"
+    short_rows = list(compare_text.table_rows(document, UNICODE, metrics, details=False))
+    legend = compare_text.legend(document, short_rows, WORST_RUN_NOTE)
     overview = Table("Variants", heads, [links, *_row_texts(short_rows)], legend, kind="numbers")
 
-    detailed_rows = _row_texts(compare_text.detailed_rows(document, UNICODE, metrics))
-    details = Table("Changes and checks", heads, detailed_rows, compare_text.LEGEND, kind="numbers", is_folded=True)
+    detailed_rows = list(compare_text.table_rows(document, UNICODE, metrics, details=True))
+    legend = compare_text.legend(document, detailed_rows, compare_text.DETAILS_LEGEND)
+    details = Table("Changes and checks", heads, _row_texts(detailed_rows), legend, kind="numbers", is_folded=True)
 
     return render_search_page(
         "comparison",
@@ -77,7 +71,7 @@ def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mappin
         [
             _availability_overlay(document, runs.get(0)),
             overview,
-            *_metric_pictures(document, metrics, labels),
+            *_metric_charts(document, metrics, labels),
             details,
         ],
         failed=[_variant_label(column) for column in columns if _has_failed(column)],
@@ -101,7 +95,7 @@ def _has_failed(column: ColumnSummary) -> bool:
 
 
 def _row_texts(rows: Iterable[Row]) -> list[tuple[str, ...]]:
-    return [(row.label, *(cell.text for cell in row.cells)) for row in rows]
+    return [(row.label, *row.texts) for row in rows]
 
 
 def _availability_overlay(document: CompareDocument, first_run: RunLink | None) -> Overlay:
@@ -135,55 +129,22 @@ def _availability_y(share: float) -> float:
     return round(BOTTOM_Y - OVERLAY_HEIGHT * share, 1)
 
 
-def _metric_pictures(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[Picture]:
-    """Yield box plots of each metric in which the variants differ. Only the first picture has a legend."""
+def _metric_charts(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[BarChart]:
+    """Yield a chart of each metric in which the variants differ. Only the first has a legend."""
     selected = compare_text.select_metrics(document, metrics)
-    differing = [metric for metric in selected if compare_text.is_worth_showing(metric) and _differs(metric)]
-    values = [value for metric in differing for value in metric["values"] if value]
-
-    legend = BOX_PLOT_NOTE
-    if any(value.get("rating") for value in values):
-        legend += RATING_NOTE
+    differing = [metric for metric in selected if len({value["median"] for value in metric["values"] if value}) > 1]
     for number, metric in enumerate(differing[:MAX_ROWS]):
-        yield _metric_picture(metric, labels, legend if number == 0 else "")
+        title = f"{compare_text.slice_label(metric, document['columns'])}, {PHASE_LABELS[metric['phase']]}"
+        yield BarChart(title, list(_bars(metric, labels)), BARS_NOTE if number == 0 else "")
 
 
-def _differs(metric: ComparedMetric) -> bool:
-    """Return whether at least two variants would get different box plots."""
-    boxes = {(value["min"], value["median"], value["max"]) for value in metric["values"] if value}
-    return len(boxes) > 1
-
-
-def _metric_picture(metric: ComparedMetric, labels: Sequence[str], note: str) -> Picture:
-    """Return a box plot of one metric for each variant, all on the same axis."""
-    slices = [SLICE_LABELS.get(part, part) for part in metric["slice"]]
-    phase = PHASE_LABELS.get(metric["phase"], metric["phase"])
-    title = ", ".join([metric["metric"], *slices, phase])
-
-    highest = max(value["max"] for value in metric["values"] if value is not None)
-    box_plots = _variant_box_plots(metric, labels, axis_end_for(highest, metric["unit"]))
-    return Picture(printable(title), list(box_plots), "spreads", note)
-
-
-def _variant_box_plots(metric: ComparedMetric, labels: Sequence[str], axis_end: float) -> Iterator[BoxPlot]:
-    """Yield a box from minimum to maximum for each variant that has the metric."""
+def _bars(metric: ComparedMetric, labels: Sequence[str]) -> Iterator[Bar]:
+    """Yield a bar for each variant that has the metric. Its text has the range of the seeds too."""
     unit = metric["unit"]
-    for label, value in zip(labels, metric["values"], strict=True):
-        if value is None:
-            continue
-        low = axis_position(value["min"], axis_end)
-        high = axis_position(value["max"], axis_end)
-        # Passing the value's own number of seeds omits the note "[n]", which only the tables explain.
-        cell = compare_text.detailed_cell(value, unit, seeds=value["seeds"])
+    values = [(label, value) for label, value in zip(labels, metric["values"], strict=True) if value]
+    axis_end = 1 if unit == "share" else max(value["median"] for _, value in values)
+    for label, value in values:
+        median, low, high = (format_metric(number, unit) for number in (value["median"], value["min"], value["max"]))
+        text = (">= " if value["at_least"] else "") + (median if low == high else f"{median} ({low} to {high})")
         rating = value.get("rating", "")
-        yield BoxPlot(
-            label=label,
-            low=low,
-            inner_low=low,
-            middle=axis_position(value["median"], axis_end),
-            inner_high=high,
-            high=high,
-            text=join_nonempty(", ", cell.value, rating),
-            axis=axis_labels(axis_end, unit),
-            rating=rating,
-        )
+        yield Bar(label, value["median"], axis_end, join_nonempty(", ", text, rating), is_bad=rating == "worse")

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.history.files.search_documents import ExploreDocument
 from chaosctl.reports.commands import rerun_command
-from chaosctl.reports.html.search_page import MAX_ROWS, Bar, Header, Picture, Table, count_bar, render_search_page
+from chaosctl.reports.html.search_page import MAX_ROWS, Bar, BarChart, Header, Table, count_bar, render_search_page
 from chaosctl.reports.searches import explore_text
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.support.text import printable
@@ -27,7 +27,7 @@ def explore_page(document: ExploreDocument) -> str:
         lines=list(explore_text.summary(document)),
         tested=explore_text.tested_line(document),
     )
-    return render_search_page("exploration", header, [_failure_table(document), *_site_pictures(document)])
+    return render_search_page("exploration", header, [_failure_table(document), *_site_charts(document)])
 
 
 def _failure_table(document: ExploreDocument) -> Table:
@@ -40,7 +40,7 @@ def _failure_table(document: ExploreDocument) -> Table:
     return Table("Failures, the fewest faults first", ("faults", "failed checks", "reason"), rows, commands=commands)
 
 
-def _site_pictures(document: ExploreDocument) -> Iterator[Picture]:
+def _site_charts(document: ExploreDocument) -> Iterator[BarChart]:
     """Yield two bar charts: how many faults failed at each place, and how many were tried there.
 
     A bar of the first is a share of the faults at its own place. The bars of the second share one scale. The second
@@ -57,6 +57,6 @@ def _site_pictures(document: ExploreDocument) -> Iterator[Picture]:
             failed_bars.append(count_bar(label, site["counterexamples"], of=site["schedules"], is_bad=True))
 
     legend = f"How many of the tried faults failed. {PLACES_NOTE}"
-    yield Picture("Failures by place of the fault", failed_bars, "bars", legend)
+    yield BarChart("Failures by place of the fault", failed_bars, legend)
     legend = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES_NOTE}"
-    yield Picture("Tried faults by place", tried_bars, "bars", legend, is_folded=bool(failed_bars))
+    yield BarChart("Tried faults by place", tried_bars, legend, is_folded=bool(failed_bars))

@@ -3,12 +3,11 @@
 These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
 several variants.
 
-A page is a `Header` and a list of parts: a `Table`, a `Picture` with bars or box plots, or an `Overlay` of curves.
+A page is a `Header` and a list of parts: a `Table`, a `BarChart`, or an `Overlay` of curves.
 templates/search.html.j2 draws each part according to its `kind`. A part without rows is left out, and one with
 `is_folded` starts collapsed. A table may link to the pages of single runs, which `write_run_page` writes.
 """
 
-import math
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,12 +18,12 @@ from urllib.parse import quote
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.reports.formatting import Headline, format_metric
+from chaosctl.reports.formatting import Headline
 from chaosctl.reports.html.page import render, render_template, tone_of
 from chaosctl.reports.html.timeline import Band, Scale
 
 MAX_ROWS = 300
-"""Per table or picture. The JSON document has all rows."""
+"""Per table or chart. The JSON document has all rows."""
 
 WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
 
@@ -67,52 +66,30 @@ class RunLink:
 
 
 @dataclass(frozen=True)
-class Picture:
-    """A titled chart, with one bar or box plot per row."""
+class BarChart:
+    """A titled chart, with one bar per row."""
 
     title: str
-    rows: "Sequence[Bar] | Sequence[BoxPlot]"
-    kind: Literal["bars", "spreads"]
-    """Whether the rows are `Bar`s or `BoxPlot`s."""
+    rows: Sequence["Bar"]
     note: str = ""
+    kind: Literal["bars"] = "bars"
     is_folded: bool = False
 
 
 @dataclass(frozen=True)
 class Bar:
-    """A bar that shows `count` out of `of`. `is_bad` colours it as a failure."""
+    """A bar that shows `value` out of `of`. `is_bad` colours it as a failure."""
 
     label: str
-    count: int
-    of: int
+    value: float
+    of: float
     text: str
     is_bad: bool = False
 
     @property
     def width(self) -> float:
-        """In percent of the picture's width."""
-        return round(100 * self.count / max(1, self.of), 2)
-
-
-@dataclass(frozen=True)
-class BoxPlot:
-    """A box plot. Its positions are in percent of the picture's width.
-
-    low    inner_low    middle    inner_high    high
-     |---------[==========|===========]----------|
-    """
-
-    label: str
-    low: float
-    inner_low: float
-    middle: float
-    inner_high: float
-    high: float
-    text: str
-    axis: tuple[str, ...]
-    """The labels at the start, the middle and the end of the axis."""
-    rating: str = ""
-    """A CSS class: "better" or "worse" than the first row."""
+        """In percent of the chart's width."""
+        return round(100 * max(0, self.value) / (self.of or 1), 2)
 
 
 @dataclass(frozen=True)
@@ -139,7 +116,7 @@ class Curve:
 
 
 def render_search_page(
-    search_name: str, header: Header, parts: list[Picture | Table | Overlay], failed: Sequence[str] = ()
+    search_name: str, header: Header, parts: list[BarChart | Table | Overlay], failed: Sequence[str] = ()
 ) -> str:
     """Render the parts that have rows. `failed` lists the variant labels to mark."""
     shown = [part for part in parts if part.rows]
@@ -159,23 +136,3 @@ def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
 def count_bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:
     """Return a bar with the text "3 of 10"."""
     return Bar(label, count, of, f"{count:,} of {of:,}", is_bad)
-
-
-def axis_end_for(highest: float, unit: str) -> float:
-    """Return where an axis ends: at 1, which is 100 %, for a share, else at the next round number from `highest` up.
-
-    The middle of the axis has a label too, so the steps are numbers whose half is also round.
-    """
-    if unit == "share" or highest <= 0:
-        return 1.0
-    decade = 10.0 ** math.floor(math.log10(highest))
-    return next(step * decade for step in (1, 2, 4, 6, 8, 10) if step * decade >= highest)
-
-
-def axis_labels(end: float, unit: str) -> tuple[str, ...]:
-    return tuple(format_metric(value, unit) for value in (0, end / 2, end))
-
-
-def axis_position(value: float, axis_end: float) -> float:
-    """Return the position of a value on an axis that starts at 0, in percent of its length."""
-    return round(100 * max(0.0, value) / (axis_end or 1), 2)

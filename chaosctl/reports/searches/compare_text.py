@@ -9,8 +9,8 @@
     whole run
       takeover-time            0.141 s   0.0996 s
 
-Each variant is a column, and each value is the median over the seeds. This is the short table. The detailed table
-(`--all`) adds verdict counts, and each column's difference from the first with a confidence interval.
+Each variant is a column, and each value is the median over the seeds. The details (`--all`) add the failed checks,
+and each column's difference from the first with a confidence interval.
 
 A metric is measured for each phase: before, during and after the faults, and the whole run. It may be split further by
 side of a partition, by outcome or by operation. Each such measurement is a slice (`ComparedMetric`), and can get a row.
@@ -19,7 +19,6 @@ This module chooses the rows and formats their cells, for text and Markdown. `co
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
 from textwrap import wrap
 
 from chaosctl.analysis.history.files.search_documents import (
@@ -29,8 +28,15 @@ from chaosctl.analysis.history.files.search_documents import (
     CompareDocument,
     label_text,
 )
-from chaosctl.reports.ci.markdown import escape
-from chaosctl.reports.formatting import PHASE_LABELS, SLICE_LABELS, Headline, format_metric, with_deadline
+from chaosctl.reports.ci import markdown
+from chaosctl.reports.formatting import (
+    PHASE_LABELS,
+    SLICE_LABELS,
+    Headline,
+    format_metric,
+    join_nonempty,
+    with_deadline,
+)
 from chaosctl.reports.searches.compare_table import Cell, Row, table_lines
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.support.errors import ExitCode
@@ -57,7 +63,7 @@ INTERNAL_METRICS = (
     "takeover-time",
     "messages-per-operation",
 )
-"""Metrics that need a view into the system. The short table has them only if the variants differ in them."""
+"""Metrics that need a view into the system. Without details, a table has them only if the variants differ in them."""
 
 METRICS_SHOWN_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 """Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
@@ -81,13 +87,13 @@ MIN_CHANGE_AS_FACTOR = 10
 SIDES = {"majority", "minority"}
 OUTCOMES = {"ok", "fail", "info"}
 
-
-LEGEND = (
-    "Each value is the median of the seeds. Changes are relative to the first column; [ ] is their 95 % confidence"
-    " interval. Better and worse: significant at the 5 % level. [n]: only n seeds have a value. >=: lasted to the end"
-    " of the run. For each phase and side of a metric, use --metric NAME."
+DETAILS_LEGEND = (
+    "Changes are relative to the first column; [ ] is their 95 % confidence interval. Better and worse: significant at"
+    " the 5 % level. For each phase and side of a metric, use --metric NAME."
 )
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
+
+NOT_MEASURED = Cell("-")
 
 
 def render(
@@ -99,31 +105,29 @@ def render(
     details: bool = False,
 ) -> str:
     """Return the text. If `metrics` are given, show all their slices instead of the default metrics."""
-    table = list(detailed_rows(document, symbols, metrics) if details else short_rows(document, metrics))
+    table = list(table_rows(document, symbols, metrics, details=details))
     labels = [column["label"] for column in document["columns"]]
     lines = [str(headline(document, symbols))]
     lines += table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
-    legend = LEGEND if details else f"{short_legend(document, table)} {DETAILS_HINT}"
     lines.append("")
-    for paragraph in (legend, *column_notes(document)):
+    for paragraph in (legend(document, table, DETAILS_LEGEND if details else DETAILS_HINT), *column_notes(document)):
         lines += wrap(paragraph, width, subsequent_indent="  ")
     return "\n".join(line.rstrip() for line in lines)
 
 
 def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *, details: bool = False) -> str:
     """Return the comparison as one Markdown table. The arguments are those of `render`."""
-    headings = [escape(printable(label_text(column["label"]))) for column in document["columns"]]
-    table = list(detailed_rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
-    lines = [f"**{escape(str(headline(document, UNICODE)))}**", ""]
-    lines += [f"| | {' | '.join(headings)} |", "|---|" + "---:|" * len(headings)]
-    for row in table:
-        if row.cells:
-            label = f"{row.section}, {row.label}" if row.section else row.label
-            cells = " | ".join(escape(cell.text) for cell in row.cells)
-            lines.append(f"| {escape(label)} | {cells} |")
-    legend = LEGEND if details else short_legend(document, table)
-    return "\n".join([*lines, "", escape(legend), *(f"\n- {escape(why)}" for why in column_notes(document))])
+    rows = list(table_rows(document, UNICODE, metrics, details=details))
+    headings = ["", *(printable(label_text(column["label"])) for column in document["columns"])]
+    body = [[join_nonempty(", ", row.section, row.label), *row.texts] for row in rows if row.cells]
+    blocks = [
+        f"**{markdown.escape(str(headline(document, UNICODE)))}**",
+        markdown.table([headings, *body]),
+        markdown.escape(legend(document, rows, DETAILS_LEGEND if details else "")),
+        *(f"- {markdown.escape(note)}" for note in column_notes(document)),
+    ]
+    return "\n\n".join(blocks)
 
 
 # The text around the table.
@@ -161,19 +165,19 @@ def column_notes(document: CompareDocument) -> Iterator[str]:
             yield f"{label}: {len(crashes)} seeds ended their worker process, first seed {seed}: {printable(reason)}"
 
 
-def short_legend(document: CompareDocument, table: Sequence[Row]) -> str:
-    """Explain the notation that occurs in the short table."""
+def legend(document: CompareDocument, table: Sequence[Row], last_sentence: str) -> str:
+    """Explain the notation that occurs in a table."""
     cells = [cell for row in table for cell in row.cells]
     notes = []
     if document["seeds"] > 1:
         notes.append(f"Each value is the median of {document['seeds']} seeds.")
-    if any(cell.is_missing for cell in cells):
+    if NOT_MEASURED in cells:
         notes.append("-: not measured.")
-    if any(cell.is_partial for cell in cells):
+    if any(cell.value.endswith("]") for cell in cells):
         notes.append("[n]: only n seeds have a value.")
-    if any(cell.is_lower_bound for cell in cells):
+    if any(cell.value.startswith(">=") for cell in cells):
         notes.append(">=: a lower bound.")
-    return " ".join(notes)
+    return join_nonempty(" ", *notes, last_sentence)
 
 
 # Which metrics get a row.
@@ -196,7 +200,7 @@ def select_metrics(document: CompareDocument, metrics: Collection[str]) -> Itera
 
 def is_worth_showing(metric_slice: ComparedMetric) -> bool:
     """Return whether a metric is worth a row: it is a common one, its medians differ, or there is only one column."""
-    medians = [_median(value) for value in metric_slice["values"]]
+    medians = [value["median"] if value else None for value in metric_slice["values"]]
     if all(median is None for median in medians):
         return False
     return metric_slice["metric"] in CLIENT_METRICS or len(set(medians)) > 1 or len(medians) == 1
@@ -214,23 +218,22 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
             yield metric_slice
 
 
-def _median(value: ColumnValue | None) -> float | None:
-    return None if value is None else value["median"]
+# The rows.
 
 
-# The short table.
-
-
-def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[Row]:
-    """Yield the rows of the short table: the verdicts, then one row per metric."""
+def table_rows(
+    document: CompareDocument, symbols: Symbols, metrics: Collection[str], *, details: bool
+) -> Iterator[Row]:
+    """Yield the verdicts, then one row per metric below the heading of its phase."""
     columns = document["columns"]
-    verdicts = [_verdict_cell(column) for column in columns]
-    yield Row("verdict", tuple(verdicts))
-    if any(_verdict_counts(column).keys() != {"pass"} for column in columns):
-        yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
+    yield Row("verdict", [_verdict_cell(column) for column in columns])
+    if details or any(_verdict_counts(column).keys() != {"pass"} for column in columns):
+        yield Row("expected", [_expectation_cell(column, symbols) for column in columns])
+    if details:
+        yield from _failed_check_rows(columns)
 
     metric_slices = list(select_metrics(document, metrics))
-    if not metrics:
+    if not metrics and not details:
         metric_slices = [
             one for one in metric_slices if one["metric"] in document["highlight"] or is_worth_showing(one)
         ]
@@ -239,12 +242,12 @@ def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[
         if in_phase:
             yield Row(title)
         for metric_slice in in_phase:
-            label = _short_label(metric_slice, columns)
-            cells = (_median_cell(value, metric_slice["unit"], document["seeds"]) for value in metric_slice["values"])
-            yield Row(label, tuple(cells), title)
+            unit, seeds = metric_slice["unit"], document["seeds"]
+            cells = [_metric_cell(value, unit, seeds, details=details) for value in metric_slice["values"]]
+            yield Row(slice_label(metric_slice, columns), cells, title)
 
 
-def _short_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) -> str:
+def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) -> str:
     """Return "availability in 0.5 s" or "availability, minority side"."""
     metric = printable(metric_slice["metric"])
     if not metric_slice["slice"]:
@@ -257,7 +260,7 @@ def _verdict_cell(column: ColumnSummary) -> Cell:
     """Show a column's verdict, or a count per verdict if the seeds disagree."""
     counts = _verdict_counts(column)
     if not counts:
-        return Cell("-", is_missing=True)
+        return NOT_MEASURED
     if len(counts) == 1:
         return Cell(next(iter(counts)))
     return Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
@@ -266,33 +269,6 @@ def _verdict_cell(column: ColumnSummary) -> Cell:
 def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
     labels = {"broken": "run error"}
     return {labels.get(verdict, verdict): count for verdict, count in column["verdicts"].items() if count}
-
-
-# The detailed table.
-
-
-def detailed_rows(document: CompareDocument, symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
-    """Yield the rows of the detailed table."""
-    columns = document["columns"]
-    yield from _verdict_rows(columns)
-    yield from _failed_check_rows(columns)
-    yield Row("expected", tuple(_expectation_cell(column, symbols) for column in columns))
-
-    deadlines = {column["deadline"] for column in columns}
-    by_metric: dict[str, list[ComparedMetric]] = {}
-    for metric_slice in select_metrics(document, metrics):
-        by_metric.setdefault(metric_slice["metric"], []).append(metric_slice)
-    for metric, metric_slices in by_metric.items():
-        yield from _metric_rows(metric_slices, with_deadline(printable(metric), deadlines), document["seeds"])
-
-
-def _verdict_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
-    title = "verdicts (seeds)"
-    yield Row(title)
-    for verdict in ("pass", "fail", "unknown", "broken"):
-        counts = [column["verdicts"].get(verdict, 0) for column in columns]
-        if any(counts):
-            yield Row(verdict, tuple(Cell(str(count)) for count in counts), title)
 
 
 def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
@@ -307,49 +283,26 @@ def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
 
 
 def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
-    """Show the expected verdict, and a sign for whether the column met it."""
+    """Show the expected verdict, and a sign if the column did not meet it."""
     verdict, _label = VERDICT_AND_LABEL[ExitCode(column["exit_code"])]
-    return Cell(f"{column['expected']} {symbols.verdicts[verdict]}")
-
-
-def _metric_rows(metric_slices: Sequence[ComparedMetric], metric: str, seeds: int) -> Iterator[Row]:
-    """Yield one row for a metric with a single measurement, or else a section with a row for each."""
-    is_section = len(metric_slices) > 1
-    if is_section:
-        yield Row(metric)
-    for metric_slice in metric_slices:
-        cells = tuple(detailed_cell(value, metric_slice["unit"], seeds) for value in metric_slice["values"])
-        if is_section:
-            label = ", ".join([PHASE_LABELS.get(metric_slice["phase"], metric_slice["phase"]), *metric_slice["slice"]])
-            yield Row(printable(label), cells, section=metric)
-        else:
-            yield Row(printable(metric), cells)
+    return Cell(column["expected"], "" if verdict == "pass" else symbols.verdicts[verdict])
 
 
 # Cells.
 
 
-def detailed_cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
-    """Format one column's value of a metric, with its difference. `seeds` is the number of seeds that ran."""
-    median = _median_cell(value, unit, seeds)
-    if value is None or "difference" not in value:
-        return median
-    return replace(
-        median,
-        difference=_format_difference(value, unit),
-        interval=_format_interval(value, unit),
-        rating=value["rating"],
-    )
-
-
-def _median_cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
+def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: bool) -> Cell:
+    """Format one column's value of a metric, and with `details` its difference. `seeds` is how many seeds ran."""
     if value is None:
-        return Cell("-", is_missing=True)
-    is_partial = value["seeds"] < seeds
+        return NOT_MEASURED
     prefix = ">= " if value["at_least"] else ""
-    suffix = f" [{value['seeds']}]" if is_partial else ""
-    text = prefix + _format_value(value["median"], unit) + suffix
-    return Cell(text, is_partial=is_partial, is_lower_bound=value["at_least"])
+    suffix = f" [{value['seeds']}]" if value["seeds"] < seeds else ""
+    median = prefix + _format_value(value["median"], unit) + suffix
+    if not details or "difference" not in value:
+        return Cell(median)
+    return Cell(
+        median, join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
+    )
 
 
 def _format_interval(value: ColumnValue, unit: str) -> str:

@@ -6,9 +6,9 @@
     delay prepare n1->n2#1 (150ms)
       failed  progress
 
-    place of the fault                     tried   failed
-    prepare n1->n2                             2        1
-    n3/resource-manager.ledger:pre             1        1
+    place of the fault              tried  failed
+    prepare n1->n2                      2       1
+    n3/resource-manager.ledger:pre      1       1
 
 A schedule is one fault, or a pair, that `explore` tried in a run of its own. A counterexample is a schedule that
 failed. A site is where a fault hit: a type of message on one link, or a named point in a node's code. The text calls it
@@ -23,7 +23,7 @@ from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.formatting import Headline, search_headline
 from chaosctl.reports.symbols import Symbols
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import printable
+from chaosctl.support.text import align_table, printable
 
 # The text lists only this many of each. `--json` has them all.
 MAX_COUNTEREXAMPLES = 5
@@ -125,14 +125,7 @@ def _site_table(document: ExploreDocument) -> Iterator[str]:
     if not sites:
         return
     sites.sort(key=lambda site: site["counterexamples"], reverse=True)
-    worst_sites = sites[:MAX_SITES]
-
-    heading = "place of the fault"
-    name_width = max(len(heading), *(len(site["site"]) for site in worst_sites))
-    yield ""
-    yield f"{heading:<{name_width}}{'tried':>9}{'failed':>9}"
-    for site in worst_sites:
-        name = printable(site["site"]).ljust(name_width)
-        yield f"{name}{site['schedules']:>9,}{site['counterexamples']:>9,}"
+    rows = [(printable(site["site"]), f"{site['schedules']:,}", f"{site['counterexamples']:,}") for site in sites]
+    yield from ("", *align_table([("place of the fault", "tried", "failed"), *rows[:MAX_SITES]]))
     if len(sites) > MAX_SITES:
         yield f"{len(sites) - MAX_SITES:,} more places: --json"

@@ -4,8 +4,8 @@
       0 of 3 seeds failed. The failure rate is below 63 % (95 % confidence).
       Median run: 1 fault, 147 lost messages, 2 new leaders
 
-    metrics                         min           p5       median          p95          max
-    availability                87.55 %      87.55 %      87.86 %      88.23 %      88.23 %
+    metrics           min       p5   median      p95      max
+    availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
 
 Seeds that did not pass are listed above the metrics, grouped by their reason. A seed is "broken" if an error ended its
 run, and has "died" if it crashed the worker process that ran it. With `--swarm`, each seed also draws its own faults
@@ -17,7 +17,7 @@ majority side of a partition. The phase "all" is the whole run.
 This module also renders a sweep's progress line, and the result of `--check-determinism`, which runs each seed twice.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from textwrap import fill, wrap
 from typing import Any
 
@@ -27,15 +27,12 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.reports.formatting import Headline, format_metric, search_headline
 from chaosctl.reports.searches.compare_text import CLIENT_METRICS, INTERNAL_METRICS
 from chaosctl.reports.symbols import Symbols
-from chaosctl.support.text import plural, printable, shell_argument
+from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
 NARROW_QUANTILES = ("min", "median", "max")
 """The columns of the metrics table if not all fit."""
-
-CELL_WIDTH = 13
-NARROW_CELL_WIDTH = 11
 
 MAX_REASONS = 8
 """Groups of unknown seeds, or of run errors, that the text lists."""
@@ -147,6 +144,11 @@ def coverage(document: SweepDocument) -> Iterator[str]:
         yield f"Never happened: {', '.join(missing_events)}"
 
 
+def seed_list(group: SeedGroup) -> str:
+    """Name the first seeds of a group."""
+    return ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
+
+
 def main_metrics(metrics: Collection[str]) -> list[str]:
     """Select the whole-run keys of the default metrics, in display order."""
     keys = [f"{metric}/all" for metric in CLIENT_METRICS + INTERNAL_METRICS]
@@ -163,22 +165,34 @@ def is_shown_in_html(key_text: str) -> bool:
     return not key.slices
 
 
-def is_always_zero(metric: Mapping[str, Any]) -> bool:
+def metric_rows(
+    metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str], quantiles: Sequence[str] = QUANTILES
+) -> list[list[str]]:
+    """Return the headings, and a row for each of the metrics `keys`. A metric has a "unit" and all QUANTILES."""
+    rows = [["metrics", *quantiles]]
+    for key in keys:
+        metric = metrics[key]
+        if not _is_always_zero(metric):
+            rows.append([_metric_label(key), *(format_metric(metric[name], metric["unit"]) for name in quantiles)])
+    return rows
+
+
+def _is_always_zero(metric: Mapping[str, Any]) -> bool:
     """Return whether a metric was 0 with every seed. It then gets no row."""
     return all(metric[quantile] == 0 for quantile in QUANTILES)
 
 
 def zeros_note(metrics: Mapping[str, Mapping[str, Any]], keys: Collection[str]) -> str:
     """Name those of the metrics `keys` that get no row, or return ""."""
-    labels = [metric_label(key) for key in keys if is_always_zero(metrics[key])]
+    labels = [_metric_label(key) for key in keys if _is_always_zero(metrics[key])]
     return f"Zero with every seed: {', '.join(labels)}." if labels else ""
 
 
-def metric_label(key_text: str) -> str:
+def _metric_label(key_text: str) -> str:
     """Turn a key such as "availability/faults/majority" into a row label."""
     key = MetricKey.parse(key_text)
     phase = [] if key.phase == "all" else [key.phase]
-    return " ".join([key.metric, *phase, *key.slices])
+    return printable(" ".join([key.metric, *phase, *key.slices]))
 
 
 def _overall_verdict(document: SweepDocument) -> str:
@@ -191,10 +205,9 @@ def _overall_verdict(document: SweepDocument) -> str:
 
 def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
     for group in document["groups"]:
-        seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
         yield fill(printable(group["why"]), width, initial_indent="  ", subsequent_indent="  ")
-        yield f"  seeds  {seeds}"
+        yield f"  seeds  {seed_list(group)}"
         if group["run"]:
             yield f"  next   chaosctl report {shell_argument(group['run'])}"
 
@@ -217,24 +230,14 @@ def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
 
 
 def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iterator[str]:
-    """Yield a table of the main metrics. Each entry of `metrics` has a "unit" and a value for each of QUANTILES."""
+    """Yield a table of the main metrics."""
     keys = main_metrics(metrics)
     if not keys:
         return
-    label_width = max(len("metrics"), *(len(metric_label(key)) for key in keys))
-    is_narrow = label_width + CELL_WIDTH * len(QUANTILES) > width
-    quantiles = NARROW_QUANTILES if is_narrow else QUANTILES
-    cell_width = NARROW_CELL_WIDTH if is_narrow else CELL_WIDTH
-
-    def line(title: str, cells: Collection[str]) -> str:
-        return title.ljust(label_width) + "".join(cell.rjust(cell_width) for cell in cells)
-
-    yield ""
-    yield line("metrics", quantiles)
-    for key in keys:
-        metric = metrics[key]
-        if not is_always_zero(metric):
-            yield line(metric_label(key), [format_metric(metric[quantile], metric["unit"]) for quantile in quantiles])
+    lines = align_table(metric_rows(metrics, keys))
+    if max(map(len, lines)) > width:
+        lines = align_table(metric_rows(metrics, keys, NARROW_QUANTILES))
+    yield from ("", *lines)
     if note := zeros_note(metrics, keys):
         yield from wrap(note, width, break_on_hyphens=False)
 
