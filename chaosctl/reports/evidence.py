@@ -25,11 +25,10 @@ from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import end_of_run_ns
 from chaosctl.analysis.history.request_flow import first_request
-from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.fault_text import list_active_faults
 from chaosctl.reports.formatting import join_nonempty, time_text
 from chaosctl.reports.sequence.scene import scene_of_failure
-from chaosctl.reports.story import run_argument
+from chaosctl.reports.story import failed_checks, run_argument
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -61,10 +60,8 @@ class Explanation(msgspec.Struct, frozen=True):
 def explain_checks(run: StoredRun) -> list[Explanation]:
     """Explain each check that did not pass, the most important first."""
     checks = run.verdict.checks if run.verdict is not None else {}
-    failures = {name: check for name, check in checks.items() if check.result == "fail"}
-    failed = in_report_order(failures, run.experiment.expect.violates)
     undecided = [name for name, check in checks.items() if check.result not in ("pass", "fail")]
-    return [_explain(run, name, checks[name]) for name in [*failed, *undecided]]
+    return [_explain(run, name, checks[name]) for name in [*failed_checks(run), *undecided]]
 
 
 def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:

@@ -8,8 +8,8 @@ A `FaultRow` has the nodes that a fault hit (`targets`) and its settings (`detai
 fault. A `FaultPeriod` adds when it began and ended.
 """
 
-from collections.abc import Iterable, Sequence
-from itertools import product
+from collections.abc import Collection, Iterable, Sequence
+from itertools import permutations, product
 from typing import Any
 
 from chaosctl.analysis.history.phases import FaultPeriod
@@ -279,8 +279,8 @@ def describe_partition(row: FaultRow, all_nodes: Sequence[str], leader: str | No
         centre = name_nodes(row.targets[:1])
         return f"{subject} {PARTITION_SHAPES[shape].format(centre)}"
 
-    groups = row.groups or _two_sides(row, all_nodes)
-    if groups:
+    groups = row.groups or sides_of({(source, dest) for source, dest in row.cuts}, all_nodes)
+    if row.groups or len(groups) == 2:
         return f"{subject} {_split_phrase(groups, leader)}"
 
     if shape == "one-way" and row.cuts:
@@ -305,21 +305,16 @@ def _split_phrase(groups: Sequence[Sequence[str]], leader: str | None) -> str:
     return f"separates {sides[0]} from {sides[1]}"
 
 
-def _two_sides(row: FaultRow, all_nodes: Sequence[str]) -> list[list[str]]:
-    """Return two groups if the blocked links are exactly those between them, or else an empty list.
+def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> list[list[str]]:
+    """Return groups of nodes if the blocked links are exactly those between them, or else an empty list.
 
-    The links n1-n2 and n1-n3, each in both directions, give [n1] and [n2, n3]. A node in neither group may reach both.
+    The links n1-n2 and n1-n3, each in both directions, give [n1] and [n2, n3]. A node in no group may reach all.
     """
-    blocked = {(source, dest) for source, dest in row.cuts}
-    if not blocked:
-        return []
-    # Guess the groups from one node: `left` cannot reach that node, and `right` is all that `left` cannot reach.
-    # Any node would do. `max` only makes the choice repeatable. The last line tests the guess.
-    _, any_node = max(blocked)
-    left = _in_node_order({source for source, dest in blocked if dest == any_node}, all_nodes)
-    right = _in_node_order({dest for source, dest in blocked if source in left}, all_nodes)
-    crossing = {*product(left, right), *product(right, left)}
-    return [left, right] if blocked == crossing else []
+    sides: dict[frozenset[str], list[str]] = {}  # By the nodes that they cannot reach.
+    for node in _in_node_order({node for link in blocked for node in link}, all_nodes):
+        sides.setdefault(frozenset(dest for source, dest in blocked if source == node), []).append(node)
+    crossing = {link for left, right in permutations(sides.values(), 2) for link in product(left, right)}
+    return list(sides.values()) if set(blocked) == crossing else []
 
 
 def _direction_phrase(

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDocument
+from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, LATEST_LINK
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.machine import slowdown_advised
@@ -86,6 +86,13 @@ def story_of(run: StoredRun, report_option: str = "--html") -> Story:
     )
 
 
+def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
+    """Return the checks that failed by name, the most important first."""
+    checks = run.verdict.checks if run.verdict is not None else {}
+    failed = {name: check for name, check in checks.items() if check.result == "fail"}
+    return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
+
+
 def run_argument(run: StoredRun) -> str:
     """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
     experiment = run.folder.parent
@@ -111,13 +118,12 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         yield from map(printable, run.recording.notes)
         return
 
-    must_fail = run.experiment.expect.violates
-    failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
-    yield from _missing_failures(verdict, [name for name in must_fail if name not in failed])
+    failed = failed_checks(run)
+    yield from _missing_failures(verdict, [name for name in run.experiment.expect.violates if name not in failed])
 
     match verdict.verdict:
         case "fail":
-            yield from _why_failed(run, in_report_order(failed, must_fail))
+            yield from _why_failed(run, list(failed))
         case "unknown":
             yield from _why_unknown(verdict)
         case _:

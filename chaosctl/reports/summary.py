@@ -78,25 +78,13 @@ def check_lines(run: StoredRun) -> list[ResultLine]:
     """Return the result of each check, the worst first."""
     results = run.verdict.checks if run.verdict is not None else {}
     lines = [ResultLine(check.result, printable(name), printable(check.why)) for name, check in results.items()]
-    return sorted(lines, key=lambda line: _worst_first(line.result))
+    return sorted(lines, key=lambda line: {"fail": 0, "unknown": 1}.get(line.result, 2))
 
 
 def threshold_lines(run: StoredRun) -> list[ResultLine]:
-    """Return each threshold with its measured value, the worst first."""
+    """Return each threshold with its measured value, in the order of the experiment file."""
     results = run.verdict.thresholds if run.verdict is not None else []
-    return sorted(thresholds_of(run, results), key=lambda line: _worst_first(line.result))
-
-
-def thresholds_of(run: StoredRun, results: Sequence[ThresholdResult]) -> list[ResultLine]:
-    """Return the given thresholds with their measured values, in the same order."""
-    return [
-        ResultLine(threshold.result, _threshold_name(threshold), _threshold_text(run, threshold))
-        for threshold in results
-    ]
-
-
-def _worst_first(result: str) -> int:
-    return {"fail": 0, "unknown": 1}.get(result, 2)
+    return [ResultLine(one.result, _threshold_name(one), _threshold_text(run, one)) for one in results]
 
 
 def _threshold_name(threshold: ThresholdResult) -> str:

@@ -64,7 +64,7 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
     expect_line = 1 if expect is None else expect.line
 
     annotations = []
-    for number, threshold in enumerate(summary.thresholds_of(run, verdict.thresholds)):
+    for number, threshold in enumerate(summary.threshold_lines(run)):
         if threshold.result != "pass":
             position = positions.get(("expect", "thresholds", number))
             line = expect_line if position is None else position.line

@@ -23,27 +23,23 @@ from chaosctl.analysis.history.records import NOT_SENT, Operation
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
-from chaosctl.reports.formatting import format_metric, time_text
+from chaosctl.reports.formatting import SLICE_LABELS, format_metric, time_text
 from chaosctl.reports.html.timeline import Scale
 from chaosctl.reports.summary import overall_value
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
-RESULT_LABELS = {
-    "ok": "ok",
-    "refused": "correctly refused",
-    "starting": "failed while the cluster started",
-    "after-fault": "answered after the fault",
-    "late": "answered too late",
-    "info": "indeterminate",
-    "fail": "failed",
-    "not-sent": "not sent",
-    "lost": "lost later",
-}
-"""CSS class and legend of each result, in drawing order: failures lie on top of successes.
+RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent", "lost")
+"""The CSS class of each result, in drawing order: failures lie on top of successes.
 
 A lost write has the point of its result too, and "lost" is a ring around that.
 """
+
+RESULT_LABELS = SLICE_LABELS | {
+    "starting": "failed while the cluster started",
+    "not-sent": "not sent",
+    "lost": "lost later",
+}
 
 TOP_Y = 26
 BOTTOM_Y = 216
@@ -119,10 +115,10 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
     by_result["lost"] = list(_lost_points(run, scale, axis))
 
     groups = []
-    for result, label in RESULT_LABELS.items():
+    for result in RESULTS:
         if points := by_result[result]:
             drawn = [(point.x, point.y, point.text) for point in _thin_out(points)]
-            groups.append(PointGroup(result, label, len(points), drawn))
+            groups.append(PointGroup(result, RESULT_LABELS.get(result, result), len(points), drawn))
 
     ticks = list(axis.ticks())
     if by_result["not-sent"]:
@@ -230,7 +226,7 @@ def _operation_text(invoked: Operation, completed: Operation | None) -> str:
 
 
 def _result_of(call: Call, demand: Demand) -> str:
-    """Return the key in RESULT_LABELS."""
+    """Return one of RESULTS."""
     if call.error == NOT_SENT:
         return "not-sent"
     return "starting" if call.due_ns < demand.startup_end_ns and not call.is_in_time else demand.result_of(call)

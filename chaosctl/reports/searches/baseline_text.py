@@ -30,15 +30,6 @@ MAX_KEYS = 5
 COLUMNS = ("metric (median)", "baseline", "now", "change")
 
 
-class Row(NamedTuple):
-    """The cells of one metric, in the order of COLUMNS."""
-
-    metric: str
-    before: str
-    now: str
-    difference: str
-
-
 class NextStep(NamedTuple):
     """A suggested next step: its purpose and the command."""
 
@@ -93,17 +84,10 @@ def table_lines(comparison: BaselineComparison) -> list[str]:
     return [f"  {line}" for line in align_table([COLUMNS, *table_rows(comparison)])]
 
 
-def table_rows(comparison: BaselineComparison) -> list[Row]:
-    """Return one row per regressed metric, the worst first."""
-    return [
-        Row(
-            metric=_metric_label(change),
-            before=_format_value(change.before, change.unit),
-            now=_format_value(change.now, change.unit),
-            difference=_format_difference(change),
-        )
-        for change in _metric_regressions(comparison)[:MAX_METRICS]
-    ]
+def table_rows(comparison: BaselineComparison) -> Iterator[tuple[str, ...]]:
+    """Yield the COLUMNS of each regressed metric, the worst first."""
+    for change in _metric_regressions(comparison)[:MAX_METRICS]:
+        yield _metric_label(change), *_before_and_now(change), _format_difference(change)
 
 
 def caveats_of(comparison: BaselineComparison) -> list[str]:
@@ -179,9 +163,12 @@ def _regression_sentence(change: BaselineChange) -> str:
     if change.before is None or change.now is None:
         return f"{name}: {printable(change.why)}."
     verb = "fell" if change.now < change.before else "rose"
-    before = _format_value(change.before, change.unit)
-    now = _format_value(change.now, change.unit)
+    before, now = _before_and_now(change)
     return f"{name} {verb} from {before} to {now}."
+
+
+def _before_and_now(change: BaselineChange) -> tuple[str, str]:
+    return _format_value(change.before, change.unit), _format_value(change.now, change.unit)
 
 
 def _format_value(value: float | None, unit: str) -> str:
@@ -213,10 +200,8 @@ def _tolerated_lines(comparison: BaselineComparison) -> Iterator[str]:
     if comparison.changes:
         yield "  These metrics changed, but within the tolerance or for the better:"
     for change in comparison.changes[:MAX_METRICS]:
-        if change.why:
-            text = printable(change.why)
-        else:
-            text = f"{_format_value(change.before, change.unit)} before, {_format_value(change.now, change.unit)} now"
+        before, now = _before_and_now(change)
+        text = printable(change.why) or f"{before} before, {now} now"
         if change.spread:
             low, high = (_format_value(end, change.unit) for end in change.spread)
             text += f". Chance explains this: the seeds of the baseline gave {low} to {high}"

@@ -15,20 +15,17 @@ from dataclasses import replace
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.request_flow import first_request
-from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.sequence.diagram import Diagram, Note, Rank
 from chaosctl.reports.sequence.nodes import diagram_of_nodes
 from chaosctl.reports.sequence.request import diagram_of_request
+from chaosctl.reports.story import failed_checks
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 
 
 def diagram_of(run: StoredRun) -> Diagram | None:
     """Return the diagram of the first failed check, or else of the first fault. None if there is nothing to draw."""
-    checks = run.verdict.checks if run.verdict else {}
-    failures = {name: check for name, check in checks.items() if check.result == "fail"}
-    name = next(iter(in_report_order(failures, run.experiment.expect.violates)), "")
-    failed = failures.get(name)
+    name, failed = next(iter(failed_checks(run).items()), ("", None))
     try:
         flow = first_request(run.recording, failed)
         diagram = diagram_of_request(flow) if flow else diagram_of_nodes(run.recording, failed)

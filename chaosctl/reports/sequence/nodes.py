@@ -14,7 +14,7 @@ from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import FaultRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.node.messages import RUNNER
@@ -306,12 +306,19 @@ def _lifelines(recording: Recording, steps: Sequence[Step], wall: FaultPeriod | 
 
     start_ns = steps[0].time_ns if steps else 0
     leaders = {term.node for term in terms_of(recording) if term.start_ns < start_ns <= term.end_ns}
-    # Roles that every node has do not tell the nodes apart. Beside "leader", the main role stands for all.
-    roles = [role for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)] or list(info.placement)
-    lifelines = []
-    for name in names:
-        own_roles = tuple(role for role in roles if name in info.placement[role])[: 1 if info.leader_event else None]
-        lifelines.append(Lifeline(name, ("leader",) if name in leaders else own_roles))
+    lifelines = [Lifeline(name, _roles_of(name, leaders, info)) for name in names]
     near_clients = [Lifeline(CLIENT)] if CLIENT in weights else []
     far_clients = [Lifeline(FAR_CLIENT)] if FAR_CLIENT in weights else []
     return [*near_clients, *lifelines, *far_clients]
+
+
+def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
+    """Return the words below a node's name. `leaders` lead when the diagram begins."""
+    if node in leaders:
+        return ("leader",)
+    # Roles that every node has do not tell the nodes apart. Beside "leader", the main role stands for all.
+    telling = [role for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)]
+    own_roles = tuple(role for role in telling or info.placement if node in info.placement[role])
+    if any(role in telling and leaders.intersection(info.placement[role]) for role in own_roles[:1]):
+        return ("standby",)  # One of the few nodes that can replace the leader.
+    return own_roles[: 1 if info.leader_event else None]

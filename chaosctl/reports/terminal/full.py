@@ -32,6 +32,7 @@ from chaosctl.reports.symbols import Symbols, symbols_for
 from chaosctl.reports.terminal.parts import (
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
+    availability_style,
     diagram_block,
     facts_table,
     grid,
@@ -197,16 +198,11 @@ def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> Renderabl
         line = Text(f"{row.label}  ", no_wrap=True, overflow="crop")
         if row.kind == "availability":
             for sign in row.signs:
-                line.append(sign, style=_availability_style(sign, symbols))
+                line.append(sign, style=availability_style(sign, symbols))
         else:
             line.append(row.signs, style=TIMELINE_STYLES[row.kind])
         lines.append(line)
     return Group(*lines, Text(legend(symbols), style="dim"), Text(""))
-
-
-def _availability_style(sign: str, symbols: Symbols) -> str:
-    styles = {symbols.levels[-1]: "green", symbols.outage: "bold red", symbols.idle: "dim"}
-    return styles.get(sign, "yellow")
 
 
 # The metrics and problems.

@@ -16,7 +16,7 @@ With `--verbose`, `follow` copies the stderr.log of every node, like `tail -f`, 
 import sys
 from collections import deque
 from collections.abc import Sequence
-from itertools import combinations, permutations, product
+from itertools import combinations
 from pathlib import Path
 
 import trio
@@ -24,8 +24,10 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
+from chaosctl.reports.fault_text import sides_of
 from chaosctl.reports.formatting import SLICE_LABELS
 from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.terminal.parts import availability_style
 from chaosctl.runner.conductor import Conductor
 from chaosctl.support.text import escape_controls
 from chaosctl.support.units import NS_PER_S
@@ -83,10 +85,7 @@ async def follow(conductor: Conductor) -> None:
 
 def links_text(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> str:
     """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
-    # The short form is true only if the blocked links are exactly those between the sides, in both directions.
-    sides = _sides(nodes, blocked)
-    between_sides = {link for left, right in permutations(sides, 2) for link in product(left, right)}
-    if blocked and blocked == between_sides:
+    if sides := sides_of(blocked, nodes):
         return " ╫ ".join(" ".join(side) for side in sides)
 
     pairs = combinations(nodes, 2)
@@ -179,7 +178,8 @@ class _Screen:
     def _availability_line(self) -> Text:
         line = _line("availability")
         for share in list(self._availability_samples)[-self._strip_width :]:
-            line.append(UNICODE.level(share), style=_availability_style(share))
+            sign = UNICODE.level(share)
+            line.append(sign, style=availability_style(sign, UNICODE))
         return line
 
     def _faults_line(self) -> Text:
@@ -189,23 +189,6 @@ class _Screen:
 
 def _line(label: str, text: str = "", style: str = "") -> Text:
     return Text(label.ljust(LABEL_COLUMNS) + text, style=style)
-
-
-def _availability_style(availability: float | None) -> str:
-    if availability is None:
-        return "dim"
-    if availability >= 1:
-        return "green"
-    return "yellow" if availability > 0 else "red"
-
-
-def _sides(nodes: Sequence[str], blocked: set[tuple[str, str]]) -> list[list[str]]:
-    """Group the nodes that reach the same nodes."""
-    sides: dict[frozenset[str], list[str]] = {}
-    for node in nodes:
-        reached = frozenset(other for other in nodes if (node, other) not in blocked)
-        sides.setdefault(reached, []).append(node)
-    return list(sides.values())
 
 
 # The logs of the nodes.

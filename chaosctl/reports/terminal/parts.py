@@ -99,6 +99,11 @@ def verdict_style(verdict: str, *, is_expected: bool) -> str:
     return VERDICT_STYLES.get(verdict, "bold")
 
 
+def availability_style(sign: str, symbols: Symbols) -> str:
+    styles = {symbols.levels[-1]: "green", symbols.outage: "bold red", symbols.idle: "dim"}
+    return styles.get(sign, "yellow")
+
+
 # Layout.
 
 
