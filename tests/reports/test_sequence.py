@@ -124,3 +124,8 @@ def test_every_arrow_is_in_the_log_and_the_diagram_fits(simulated, name):
 )
 def test_caption_names_the_values_that_matter(fields, caption, words):
     assert words_for("gossip_ok", fields, caption) == words
+
+
+def test_a_value_that_was_chosen_earlier_opens_the_diagram(simulated):
+    first, second, *_ = diagram_of(simulated("paxos/minority-partition")).rows()
+    assert (first.step.text, second.step.kind) == ("sees value 1 chosen", "fault")

@@ -44,7 +44,7 @@ class Token(Message):
     round: int
     candidate: str
 
-    caption = "token, candidate {candidate}"
+    caption = "token, highest so far {candidate}"
 
 
 class Elected(Message):

@@ -8,6 +8,7 @@ A *turn* is a node's winning or losing the lead.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import takewhile
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import own_exits
@@ -41,6 +42,7 @@ def diagram_of_nodes(recording: Recording, failed: CheckResult | None) -> Diagra
     scene = choose_scene(recording, failed)
     wall = next((fault for fault in scene.faults if len(fault.row.groups) == 2), None)
     steps = list(_Drawing(recording, scene, wall).steps())
+    steps[:0] = _opening(recording, min((step.time_ns for step in steps), default=0))
     lifelines = _lifelines(recording, steps, wall)
     names = [lifeline.name for lifeline in lifelines]
     hidden_nodes = ", some nodes" if len(recording.info.nodes) > MAX_NODES else ""
@@ -270,6 +272,21 @@ class _Drawing:
                 rank=rank,
                 topic=row.event,
             )
+
+
+def _opening(recording: Recording, start_ns: int) -> Iterator[Note]:
+    """Yield what the nodes had settled before the diagram begins, such as a chosen value.
+
+    That is their last kind of event, if no node had it twice. With a leader, the headings say enough.
+    """
+    captions = {} if recording.info.leader_event else recording.info.event_captions
+    earlier = takewhile(lambda row: row.time < start_ns, recording.events if captions else ())
+    rows = [row for row in earlier if captions.get(row.event) and "gid" not in row.fields]
+    alike = [row for row in rows if row.event == rows[-1].event]
+    if alike and len(alike) == len({row.node for row in alike}):
+        first = alike[0]
+        text = words_for(first.event, first.fields, captions[first.event])
+        yield Note(time_ns=first.time, lifelines=(first.node,), text=text, rank=Rank.TURN)
 
 
 def _term_of(message: Sent) -> int:
