@@ -9,9 +9,11 @@ links to one service at a time, while the other links work:
 1. All connections are reset. One step of a program fails while the other step succeeds.
 2. The link is *flaky*: it resets at some messages only. Then the answers come late. In both cases a server may have
    done what its client believes to have failed.
-3. A partition separates the service from its callers.
+3. A *burst* of resets empties a pool that loses a connection at each error.
+4. A partition separates the service from its callers.
 
-Crashes come after all of these, because a restart would repair a program that an earlier fault has left stuck.
+Then all connections are left half-open at once, and each server has an *outage*: a crash that outlasts the retries of
+its clients. Programs crash last, because a restart would repair one that an earlier fault has left stuck.
 """
 
 from collections.abc import Collection, Iterator
@@ -47,6 +49,15 @@ If it did so at every message, each transaction would fail at its first statemen
 """
 
 
+BURST_RESETS = 25
+"""More resets than common pools have connections: 10 in node-postgres and HikariCP, 15 in SQLAlchemy."""
+
+BURST_S = 3.0
+
+OUTAGE_S = 12.0
+"""Longer than common clients retry: BullMQ gives up after 6 s, and ioredis after about 10 s."""
+
+
 def ports_of(service: ServiceTable, system: SystemTable, load_system: LoadSystem) -> tuple[int, ...]:
     """Return the numbers of the ports at which other services can reach this one."""
     if service.kind:
@@ -77,8 +88,13 @@ def application_plan(
 ) -> DefaultPlan:
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
     left_out = {"crash": 'the file says promise = "no-durability"'} if "no-durability" in promises else {}
+    if any(table.get("network") == "packets" for table in service_tables(system).values()):
+        left_out |= dict.fromkeys(("burst", "half-open"), 'the file says network = "packets"')
     faults = _default_faults(system, delay_beyond(timeout_s))
-    applicable_faults = [fault for fault in faults if fault.settings["kind"] not in left_out]
+    # Each reason names a kind of fault, or one of its keys.
+    applicable_faults = [
+        fault for fault in faults if left_out.keys().isdisjoint([fault.settings["kind"], *fault.settings])
+    ]
     return fit_to_duration(applicable_faults, left_out, duration_s)
 
 
@@ -89,15 +105,21 @@ def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFa
     servers = [name for name, table in services.items() if "kind" in table]
     programs = [name for name in services if name not in (*servers, *stubs)]
 
+    has_links = False
     for callee in services:
         callers = [name for name in programs if name != callee and _knows_address(system, name, callee)]
         if not callers:
             continue
+        has_links = True
         yield from _link_faults(callers, callee, delay_s)
 
         groups = _groups_that_separate(list(services), callers, callee) if stubs else [[callee], ["rest"]]
         yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
 
+    if has_links:
+        yield UnscheduledFault("half-open", {"kind": "half-open", "from": programs}, QUICK_RESTART_S, rank=5)
+    for name in servers:
+        yield UnscheduledFault(f"outage-{name}", {"kind": "crash", "target": name}, OUTAGE_S, rank=6)
     for name in (*servers, *programs):
         yield UnscheduledFault(f"crash-{name}", {"kind": "crash", "target": name}, QUICK_RESTART_S, rank=2)
     crash_all_target = [*servers, *programs] if stubs else "all"
@@ -135,3 +157,5 @@ def _link_faults(callers: list[str], callee: str, delay_s: float) -> Iterator[Un
     yield UnscheduledFault(f"flaky-to-{callee}", flaky | request_direction, FLAKY_S, rank=1)
     yield UnscheduledFault(f"flaky-from-{callee}", flaky | answer_direction, FLAKY_S, rank=1)
     yield UnscheduledFault(f"delay-from-{callee}", delay | answer_direction, delay_s, rank=4)
+    burst = {"kind": "reset", "burst": BURST_RESETS}
+    yield UnscheduledFault(f"burst-to-{callee}", burst | request_direction, BURST_S, rank=5)

@@ -1,11 +1,11 @@
 """The faults that a service gets if its file names none.
 
 They are ordinary `[[faults]]` that run `stepwise`: the service must recover from each one before the next one starts.
-The *plan* is this list of faults, each with its start time. For three nodes it takes about 30 seconds:
+The *plan* is this list of faults, each with its start time. For three nodes it takes about 35 seconds:
 
 1. Connection resets and delays between the nodes, which make answers get lost or come late.
 2. Partitions that isolate each node in turn.
-3. A pause of the first node.
+3. A pause of each node in turn. An old leader wakes up beside a new one, and finds fresh requests waiting.
 4. Crashes of single nodes, a crash of all nodes, and a power cut, which also loses the data that was not synced.
 
 The order matters. A node whose answer is lost may repeat the request, so that an operation takes effect twice. A check
@@ -33,6 +33,9 @@ GAP_S = 0.4
 FAILOVER_S = 2.5
 """Most systems replace a silent node within this time. A shorter fault would not show what they do without it."""
 
+HEAD_START_S = 0.3
+"""How long a node that was paused serves its clients before it can reach the other nodes."""
+
 RESET_LENGTH_S = 0.5
 """How long connections are reset."""
 
@@ -46,10 +49,10 @@ DELAY_MARGIN_S = 0.5
 """By how much a delay exceeds the timeout of the clients."""
 
 PARTITION_GROUP_COUNT = 3
-"""The nodes are divided into this many groups, which are isolated in turn."""
+"""The nodes are divided into this many groups, which are isolated and paused in turn."""
 
 MAX_NODES_IN_NAME = 3
-"""A partition is named after its first nodes, as in "isolate-n1-n4-n7"."""
+"""A fault is named after its first nodes, as in "isolate-n1-n4-n7"."""
 
 
 class DefaultPlan(NamedTuple):
@@ -84,8 +87,9 @@ def default_plan(
     planned_faults: list[UnscheduledFault] = []
     if len(nodes) > 1:
         planned_faults += _network_faults(list(nodes), delay_s)
-    pause = {"kind": "pause", "target": nodes[0]}
-    planned_faults.append(UnscheduledFault(f"pause-{nodes[0]}", pause, max(FAILOVER_S, delay_s), rank=4))
+    first_group, *other_groups = _minorities(nodes)
+    planned_faults.append(_pause(first_group, max(FAILOVER_S, delay_s), rank=4))
+    planned_faults += [_pause(group, FAILOVER_S, rank=7) for group in other_groups]
     planned_faults += _crash_faults(nodes, promises)
     return fit_to_duration(planned_faults, _inapplicable_faults(nodes, promises), duration_s)
 
@@ -148,13 +152,20 @@ def _network_faults(nodes: list[str], delay_s: float) -> Iterator[UnscheduledFau
     yield from _one_way_faults(first, {"from": [first], "to": others}, delay_s, rank=2)
     yield from _one_way_faults("others", {"from": others, "to": nodes}, delay_s, rank=6)
 
-    # We do not know which node leads. So every node is cut off from the majority once, and the leader is among them.
-    # Five nodes form the groups [n1, n4], [n2, n5] and [n3].
-    groups = [nodes[offset::PARTITION_GROUP_COUNT] for offset in range(PARTITION_GROUP_COUNT)]
-    yield _partition(groups[0], FAILOVER_S + 1, rank=1)
-    if len(nodes) > 2:  # Two nodes have only one link, which the first partition has already cut.
-        for group in groups[1:]:
-            yield _partition(group, FAILOVER_S, rank=5)
+    first_group, *other_groups = _minorities(nodes)
+    yield _partition(first_group, FAILOVER_S + 1, rank=1)
+    for group in other_groups:
+        yield _partition(group, FAILOVER_S, rank=5)
+
+
+def _minorities(nodes: Sequence[str]) -> list[list[str]]:
+    """Return groups to take away in turn. We do not know which node leads, but it is in one of them.
+
+    Five nodes form the groups [n1, n4], [n2, n5] and [n3]. Of two nodes, neither can replace the other.
+    """
+    if len(nodes) < PARTITION_GROUP_COUNT:
+        return [[nodes[0]]]
+    return [list(nodes[offset::PARTITION_GROUP_COUNT]) for offset in range(PARTITION_GROUP_COUNT)]
 
 
 def _one_way_faults(sender: str, direction: TomlTable, delay_s: float, *, rank: int) -> Iterator[UnscheduledFault]:
@@ -167,6 +178,12 @@ def _one_way_faults(sender: str, direction: TomlTable, delay_s: float, *, rank: 
 def _partition(group: list[str], length_s: float, *, rank: int) -> UnscheduledFault:
     label = "-".join(group[:MAX_NODES_IN_NAME])
     return UnscheduledFault(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, rank)
+
+
+def _pause(group: list[str], length_s: float, *, rank: int) -> UnscheduledFault:
+    label = "-".join(group[:MAX_NODES_IN_NAME])
+    pause = {"kind": "pause", "target": group, "head_start": duration_text(HEAD_START_S)}
+    return UnscheduledFault(f"pause-{label}", pause, length_s + HEAD_START_S, rank)
 
 
 def _crash_faults(nodes: Sequence[str], promises: Collection[str]) -> Iterator[UnscheduledFault]:

@@ -593,7 +593,7 @@ class FaultTable(Table):
         return False
 
     def extra_requests(self) -> int:
-        """Return how many requests clients must send while it is active, so that it can do all its work."""
+        """Return how many requests each node must get while it is active, so that it can do all its work."""
         return 0
 
     def ends_after(self) -> Range | None:

@@ -272,8 +272,8 @@ class Reset(LinkFault):
     probability: Share = Field(1.0, gt=0, le=1)
     """Chance of a reset each time that a connection carries data. Below 1, it can hit the middle of a transaction."""
     burst: int | None = Field(None, ge=2)
-    """Ends after this many resets, each at a message of a request. Connections can be opened in between, so a pool that
-    leaks one per error runs empty. With only `when`, it hits the messages that are like the trigger."""
+    """Only this many resets per link, at messages of requests, within 10 s. Connections can be opened in between, so a
+    pool that leaks one per error runs empty. With only `when`, it hits the messages that are like the trigger."""
 
     def extra_requests(self) -> int:
         return self.burst or 0
@@ -288,7 +288,7 @@ class Reset(LinkFault):
         """Affect the TCP traffic between nodes, or else the labelled messages in it."""
         effect.reset = self.probability
         if self.burst is not None:
-            effect.needs_id = not effect.selects_by_label
+            effect.needs_id = effect.per_link = not effect.selects_by_label
             effect.selects_by_label = True
             effect.message_id = None
             effect.limit = self.burst

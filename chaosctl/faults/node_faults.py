@@ -23,6 +23,7 @@ from chaosctl.faults.targets import is_leader_missing, resolve_target
 from chaosctl.node import messages
 from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of
+from chaosctl.support.units import to_ns
 
 
 class NodeFault(Fault):
@@ -133,13 +134,41 @@ class Pause(NodeFault):
     """Stops nodes for `duration`. Their clocks continue, and messages wait for them."""
 
     kind: Literal["pause"] = "pause"
+    head_start: Duration = 0.0
+    """The nodes are also isolated from the others, and resume this long before that ends. So an old leader meets its
+    clients before it hears of the new leader."""
+
+    @model_validator(mode="after")
+    def _check_head_start(self) -> Self:
+        if self.head_start and self.paused_s <= 0:
+            raise ValueError("`head_start` needs a `duration` that is longer.")
+        return self
+
+    @property
+    def paused_s(self) -> float:
+        """How long the nodes stay paused at least; 0 without a `duration`."""
+        return self.duration.low - self.head_start if self.duration else 0
 
     def target_kinds(self) -> tuple[str, ...]:
         return ("node", "server")
 
+    def aim(self, occurrence: Occurrence, control: Control) -> str | None:
+        def is_cut(source: str, dest: str, _message_type: str) -> bool:
+            is_between_nodes = source in control.nodes and dest in control.nodes
+            return is_between_nodes and (source in occurrence.targets) != (dest in occurrence.targets)
+
+        if self.head_start:
+            occurrence.effect = Effect(is_cut, cut=True)
+        return super().aim(occurrence, control)
+
+    def details(self) -> dict[str, Any]:
+        return {"head_start": self.head_start} if self.head_start else {}
+
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
             nodes.pause(node, occurrence)
+        if self.head_start:
+            nodes.control.call_at(nodes.control.now_ns() + to_ns(self.paused_s), lambda: self.undo(occurrence, nodes))
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:

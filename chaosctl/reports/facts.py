@@ -18,7 +18,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.history.downtimes import own_exits
-from chaosctl.analysis.history.event_types.runner import Exited, Started
+from chaosctl.analysis.history.event_types.runner import Exited, ProgramsRestarted, Started
 from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import known_until_ns, leader_at, terms_of
@@ -138,6 +138,8 @@ def _exits(recording: Recording) -> Iterator[Fact]:
         elif isinstance(event, Started) and event.node in exited:
             exited.remove(event.node)
             yield Fact(event.time, f"{event.node} starts again")
+    for restart in events_of(recording, ProgramsRestarted):
+        yield Fact(restart.time, f"chaosctl restarts {name_nodes(restart.nodes)} (not a fault)")
 
 
 def _leaders(recording: Recording) -> Iterator[Fact]:

@@ -149,8 +149,11 @@ def _connect(conductor: Conductor, servers: Servers, runtime: Runtime) -> None:
         if name in servers.names:
             servers.saw_exit(name, incarnation, status)
         else:
+            # A node that a fault has asked to end, and that did so without an error, has answered all its requests.
+            has_drained = status == 0 and conductor.members.by_name[name].is_exiting
             conductor.members.saw_exit(name, incarnation, status)
-            conductor.deployment.saw_node_exit(name, status)
+            if not has_drained:
+                conductor.clients.node_crashed(name)
 
     router = conductor.router
     router.connect(conductor.clients, conductor.listener)

@@ -8,6 +8,9 @@ Some systems serve writes only at their leader. Nothing declares this, so `Healt
 writes before the first fault, while n2 *rejected* them with an error of its own, such as "not the leader". After n1 has
 crashed, n2 serves writes and n1 rejects them. That system has recovered, although one route still fails.
 
+A route may work for most keys, and hang for one, as when the lock of that key is never released. So each key whose
+last operation failed on a route must work there again too, if it has ever worked.
+
 `recovery.py` sends probes on the routes that have yet to show their recovery.
 """
 
@@ -15,9 +18,10 @@ from collections import defaultdict
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
-from chaosctl.analysis.history.records import Operation, UnservedOperation
-from chaosctl.runner.workloads.workload import Invocation, Workload
+from chaosctl.analysis.history.records import Operation, OutageSymptom, UnservedOperation
+from chaosctl.runner.workloads.workload import Invocation, Key, Workload
 
 MIN_ANSWERS = 2
 """Answers that prove a route has recovered. A single one may be luck."""
@@ -86,16 +90,19 @@ class Health:
         self.routes: defaultdict[Route, RouteState] = defaultdict(RouteState)
         self.is_probing = False
         """`Recovery` sets this while it sends probes."""
+        self.last_fault_ns: int | None = None
+        """When a fault last began or ended."""
         self._workload = workload
         self._every_node_serves = every_node_serves
-        self._last_fault_ns: int | None = None
+        self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
+        self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
         self._kinds: defaultdict[str, KindState] = defaultdict(KindState)
 
     # What happens during the run.
 
     def saw_fault(self, time_ns: int) -> None:
         """Note that a fault began or ended: earlier answers no longer show that the system serves."""
-        self._last_fault_ns = time_ns
+        self.last_fault_ns = time_ns
         for kind_state in self._kinds.values():
             kind_state.has_succeeded_since_fault = False
         for state in self.routes.values():
@@ -109,9 +116,10 @@ class Health:
         state = self.routes[route]
         state.has_served |= outcome.is_answer
         state.is_used_by_workload |= not outcome.final
-        if self._last_fault_ns is None:
+        self._track_keys(route, invocation, outcome)
+        if self.last_fault_ns is None:
             self._record_baseline(route, outcome)
-        elif sent_ns < self._last_fault_ns:
+        elif sent_ns < self.last_fault_ns:
             return  # It says nothing about the system after the fault.
         self._count_answer(state, outcome)
         self._count_success_or_refusal(kind, outcome)
@@ -121,6 +129,18 @@ class Health:
     def unproven_routes(self) -> list[Route]:
         """Return the routes that must serve and have not shown it."""
         return [route for route in self.routes if self._needs_probes(route) and self.must_serve(route)]
+
+    def failing_keys(self) -> list[tuple[Route, Key]]:
+        """Return the keys that must work again on a route. Those that have waited longest for a probe come first."""
+        return [
+            (route, key)
+            for route, key in self._key_failures
+            if (route.kind, key) in self._answered_keys and self.must_serve(route)
+        ]
+
+    def give_up_key(self, route: Route, key: Key) -> None:
+        """Stop waiting for a key that the workload cannot probe."""
+        del self._key_failures[route, key]
 
     def is_failing(self, invocation: Invocation, node: str) -> bool:
         """Return whether this node failed the last operation of this kind, and has yet to recover."""
@@ -171,11 +191,16 @@ class Health:
         outcome = state.failure
         if outcome is None and self.must_succeed_again(route.kind):
             outcome = self._kinds[route.kind].last_refusal
-        if outcome is None:
-            return None
+        return None if outcome is None else self._describe(route, outcome)
+
+    def describe_failing_key(self, route: Route, key: Key) -> UnservedOperation:
+        return replace(self._describe(route, self._key_failures[route, key]), key=str(key))
+
+    def _describe(self, route: Route, outcome: Operation) -> UnservedOperation:
         error = ": ".join(str(part) for part in outcome.error or () if part)
-        is_required = self.must_serve(route) and not self._could_be_healthy(state, outcome)
-        return UnservedOperation(route.node, route.kind, error, outcome.final, is_required=is_required)
+        is_required = self.must_serve(route) and not self._could_be_healthy(self.routes[route], outcome)
+        symptom: OutageSymptom = "refuses" if outcome.refused else "fails"
+        return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
@@ -203,6 +228,14 @@ class Health:
             kind_state.was_served_by_two_at_once = True
         kind_state.last_serving_node = route.node
         state.served_before_faults = True
+
+    def _track_keys(self, route: Route, invocation: Invocation, outcome: Operation) -> None:
+        for key in self._workload.keys_of(invocation):
+            self._key_failures.pop((route, key), None)
+            if outcome.is_answer:
+                self._answered_keys.add((route.kind, key))
+            else:
+                self._key_failures[route, key] = outcome
 
     def _count_answer(self, state: RouteState, outcome: Operation) -> None:
         state.missed_rounds = 0

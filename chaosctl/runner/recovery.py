@@ -4,10 +4,18 @@ Usually the workload has already shown that the system recovered (see `health.py
 clients send probes, with exponential backoff. A *route* is one kind of operation at one node. Each *round* sends a
 probe on every route that has not shown its recovery yet, and waits for the outcomes.
 
-A run has several waits, and each may take `recovery_timeout`. Once one of them has timed out, the others get no time at
-all. So a broken system costs one timeout, and not one for each wait.
+One rule applies to every wait, between steps, after trials and at the end (`wait_or_restart`):
+
+    |-- recovery_timeout --|-- as long as the last wait --| restart |-- the last wait --|
+
+Work that has not come by the timeout may only be late, because a queue can retry it after minutes. So chaosctl restarts
+the programs of an application. If that brings the work, and an equal wait without a restart did not, a program was
+*stuck*, and the run fails.
+
+Once a wait has timed out, later ones get no time at all. So a broken system costs one timeout, and not one for each.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,7 +24,7 @@ from random import Random
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import NotRecovered, RecoveredLate
+from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, RecoveredLate
 from chaosctl.analysis.history.records import NOT_SENT, UnservedOperation
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.health import MIN_ANSWERS, Health, Route
@@ -63,8 +71,14 @@ PARALLEL_PROBES = 4
 MIN_REPORTED_WAIT_NS = NS_PER_S
 """A recovery that takes less is not worth a remark in the report."""
 
+MAX_WAIT_AFTER_RESTART_NS = 10 * NS_PER_S
+"""How long restarted programs get to do what was overdue. A longer wait would credit them with the work of timers."""
+
+MIN_LOOP_EXITS = 3
+"""Exits since the last fault that make a crash loop. One or two are normal while a server comes back."""
+
 Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
-"""Takes a timeout in ns, and returns the operations that still fail after it."""
+"""Takes a timeout in ns, and returns the operations that still fail after it. It may be called again to wait longer."""
 
 
 @dataclass
@@ -79,58 +93,79 @@ class Recovery:
     clock: RunClock
     random: Random
     timeout_ns: int
+    work_timeout_ns: int
+    """The timeout for work in the background, which `expect.deadline` can raise."""
 
     after_each_fault: list[Callable[[int, int], Awaitable[list[UnservedOperation]]]] = field(default_factory=list)
-    """What `after_fault` waits for once the system answers: each is a `Wait` that first takes the end of the fault."""
-    has_needed_restart: bool = False
-    """Whether `wait_or_restart` has ever timed out."""
-    _has_given_up: bool = False
+    """The work that `after_fault` waits for once the system answers. Each is a `Wait` that first takes a start time."""
+    programs: list[list[str]] = field(default_factory=list)
+    """The nodes that chaosctl restarts if the system does not recover, one group after the other."""
+    has_timed_out: bool = False
 
     # How long to wait, and what to record.
 
-    async def wait(self, wait: Wait) -> bool:
+    async def wait(self, wait: Wait, timeout_ns: int | None = None) -> bool:
         """Call `wait`, and return whether the system recovered. Give up for good at a timeout, or a lost node."""
-        if self.members.has_lost_node:
-            self._has_given_up = True
-        if self._has_given_up:
+        if self.has_timed_out or self.members.has_lost_node:
             await wait(0)  # It may send the final reads, which go out once even now.
             return False
 
         since_ns = self.clock.now_ns()
-        unserved = await wait(self.timeout_ns)
-        if unserved:
-            self._has_given_up = True
-            self.journal.event(NotRecovered, since_ns=since_ns, timeout_ns=self.timeout_ns, unserved=unserved)
+        if await self.wait_or_restart(wait, timeout_ns or self.timeout_ns):
             return False
-
         waited_ns = self.clock.now_ns() - since_ns
         if waited_ns >= MIN_REPORTED_WAIT_NS:
             self.journal.event(RecoveredLate, waited_ns=waited_ns)
         return not self.members.has_lost_node
 
-    async def wait_or_restart(
-        self, wait: Wait, timeout_ns: int, restart: Callable[[], Awaitable[bool]]
-    ) -> list[UnservedOperation]:
-        """Call `wait`, and return what still fails. Instead of giving up then, call `restart`, which says if it helped.
+    async def wait_or_restart(self, wait: Wait, timeout_ns: int) -> list[UnservedOperation]:
+        """Call `wait`. If it times out, restart the programs, and return what had failed until then.
 
-        Only the first outage is recorded, because it decides the verdict.
+        Only the first outage is examined and recorded, because it decides the verdict.
         """
         since_ns = self.clock.now_ns()
         unserved = await wait(timeout_ns)
+        if unserved and self.has_timed_out:
+            await self.restart_programs()
+            return unserved
+
+        extra_ns = min(timeout_ns, MAX_WAIT_AFTER_RESTART_NS)
+        may_be_late = unserved and not any(failure.is_required for failure in unserved)
+        if may_be_late and self.programs:
+            unserved = await wait(extra_ns)
         if not unserved:
             return []
 
+        self.has_timed_out = True
         until_ns = self.clock.now_ns()
-        if await restart():
-            # Effects may be missing only because a queue retries slowly, which is no bug. A restart would not speed
-            # that up, so here a program was really stuck. `is_required` lets the check blame the application.
+        was_stuck = await self.restart_programs() and not await wait(extra_ns)
+        if was_stuck:
             unserved = [replace(failure, is_required=True) for failure in unserved]
-        if not self.has_needed_restart:
-            self.journal.event(
-                NotRecovered, since_ns=since_ns, until_ns=until_ns, timeout_ns=timeout_ns, unserved=unserved
-            )
-        self.has_needed_restart = True
+        self.journal.event(
+            NotRecovered,
+            since_ns=since_ns,
+            until_ns=until_ns,
+            timeout_ns=timeout_ns,
+            unserved=unserved,
+            was_stuck=was_stuck,
+        )
         return unserved
+
+    async def restart_programs(self) -> bool:
+        """Kill `programs`, and wait until they listen again. This is no fault. Return whether there were any."""
+        members = self.members
+
+        def is_any_down() -> bool:
+            return not all(map(members.is_listening, nodes)) and not members.has_lost_node
+
+        if self.programs:
+            self.journal.event(ProgramsRestarted, nodes=list(chain(*self.programs)))
+        for nodes in self.programs:
+            for node in nodes:
+                members.kill(node)
+                members.restart(node)
+            await self.clock.wait_while(is_any_down, timeout_ns=members.init_timeout_ns)
+        return bool(self.programs)
 
     # Between two faults, while the workload goes on.
 
@@ -145,7 +180,7 @@ class Recovery:
         self.clients.shed_filter = should_shed
         has_recovered = await self.wait(self._wait_under_load)
         for wait in self.after_each_fault:
-            has_recovered = has_recovered and await self.wait(partial(wait, fault_end_ns))
+            has_recovered = has_recovered and await self.wait(partial(wait, fault_end_ns), self.work_timeout_ns)
         self.workload.is_holding = False
         self.clients.shed_filter = None
         return has_recovered
@@ -169,7 +204,7 @@ class Recovery:
             unproven = self.health.unproven_routes
             unserved = await self._probe(unproven, READ_BACK_INTERVAL_NS, self.finish_probes, may_write=True)
             if not unserved or self.clock.now_ns() >= deadline_ns:
-                return unserved
+                return unserved or await self._probe_keys(timeout_ns, self.finish_probes)
 
     def _silent_routes(self) -> list[Route]:
         """Return the routes that lack answers, even refusals. Those of `Workload.held_back` must wait."""
@@ -200,7 +235,21 @@ class Recovery:
 
     async def wait_for_all(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until the system serves everything again. The probes change its data."""
-        return await self._probe(self.health.unproven_routes, timeout_ns, self._finish_all, may_write=True)
+        return (
+            await self._probe(self.health.unproven_routes, timeout_ns, self._finish_all, may_write=True)
+            or await self._probe_keys(timeout_ns, self._finish_all)
+            or await self._wait_for_steady_nodes(timeout_ns)
+        )
+
+    async def _wait_for_steady_nodes(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait until the nodes that have exited with an error since the last fault stay up. Return the crash loops."""
+        since_ns = self.health.last_fault_ns or 0
+        await self.clock.wait_while(lambda: bool(self.members.unsteady_nodes(since_ns)), timeout_ns=timeout_ns)
+        return [
+            UnservedOperation(node, "its work", exits[-1].why, is_required=True, symptom="exits")
+            for node, exits in self.members.unsteady_nodes(since_ns).items()
+            if len(exits) >= MIN_LOOP_EXITS
+        ]
 
     async def wait_for_reads(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until the reads that fail are served again. Send only reads, since a write could hide lost data."""
@@ -274,6 +323,29 @@ class Recovery:
             pending = find_pending()
         self.health.is_probing = False
         return self._describe_failures(pending)
+
+    async def _probe_keys(
+        self, timeout_ns: int, finish_round: Callable[[int], Awaitable[None]]
+    ) -> list[UnservedOperation]:
+        """Probe the keys whose last operation failed, until they work. Each that does starts the timeout again."""
+        pauses = _backoff()
+        fewest = math.inf
+        self.health.is_probing = True
+        while keys := self.health.failing_keys():
+            if len(keys) < fewest:
+                fewest = len(keys)
+                pauses = _backoff()
+                deadline_ns = self.clock.now_ns() + timeout_ns
+            if self.clock.now_ns() >= deadline_ns:
+                break
+            for route, key in keys[:PARALLEL_PROBES]:
+                if probe := self.workload.probe_key(route.kind, key):
+                    self.clients.send_probe(probe, route.node)
+                else:
+                    self.health.give_up_key(route, key)
+            await finish_round(next(pauses))
+        self.health.is_probing = False
+        return [self.health.describe_failing_key(route, key) for route, key in keys]
 
     def _send_probe(self, route: Route, *, may_write: bool) -> None:
         """Draw operations from the workload until one fits the route, and send it. See also `OTHER_PROBE_SHARE`."""

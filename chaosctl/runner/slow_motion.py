@@ -10,6 +10,7 @@ from pathlib import Path
 
 from chaosctl.analysis.verdict.machine import slowdown_needed
 from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.refusals import run_with_control
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
@@ -25,7 +26,7 @@ def run_slow_enough(
     """
     require_linux()
     if not plan.subject.can_run_slower:
-        return run_on_processes(plan, results_folder, watch)
+        return run_with_control(plan, results_folder, watch, notify)
 
     node_count = len(plan.subject.nodes)
     slowdown = choose_slowdown(plan.tolerance.max_harmless_stall.seconds, plan.tolerance.latency_s, node_count)

@@ -13,8 +13,11 @@ from celery import Celery
 
 app = Celery("tasks", broker=os.environ["BROKER_URL"])
 app.conf.task_acks_late = bool(os.environ.get("ACKS_LATE"))
-app.conf.broker_transport_options = {"visibility_timeout": int(os.environ["VISIBILITY_TIMEOUT"])}
-store = redis.Redis.from_url(os.environ["BROKER_URL"])
+app.conf.broker_transport_options = {
+    "visibility_timeout": int(os.environ["VISIBILITY_TIMEOUT"]),
+    "socket_keepalive": True,
+}
+store = redis.Redis.from_url(os.environ["BROKER_URL"], socket_timeout=3)
 
 
 @app.task(name="charge")

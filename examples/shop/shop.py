@@ -21,7 +21,7 @@ import redis
 BUG = os.environ.get("BUG")
 ERRORS = (psycopg.OperationalError, redis.RedisError)
 
-broker = redis.Redis.from_url(os.environ["BROKER_URL"])
+broker = redis.Redis.from_url(os.environ["BROKER_URL"], socket_timeout=3)  # Without it, a read can wait for ever.
 pool = []
 
 

@@ -29,6 +29,6 @@ def test_service_has_not_recovered_if_an_old_key_is_never_read_again(later_read,
     # The final read gets no answer in either case.
     run.call(9000, 5, "info:crash", value=["old", None], final=True)
     unserved = [{"node": "n1", "kind": "read", "error": "crash", "is_final": True}]
-    run.event(9900, "", "not_recovered", "runner", since_ns=0, timeout_ns=1, unserved=unserved)
+    run.event(9900, "", "not_recovered", "runner", since_ns=0, until_ns=1, timeout_ns=1, unserved=unserved)
 
     assert [row.recovery for row in step_rows(run.recording)] == ["recovered within 0.5 s", afterwards]

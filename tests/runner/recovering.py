@@ -8,6 +8,7 @@ All nodes share one database, so the store is linearizable. A node that was rest
     read-only       refuses everything but reads
     lucky           refuses all writes but one
     one-key         refuses key 1
+    one-write       refuses the writes of key 1
     conflicts       fails every cas
     leader-serves   has handed the leadership to n2, and only the leader serves
     leader-writes   the same, but every node serves reads
@@ -52,6 +53,7 @@ def is_unavailable(node, body, request_number):
         "read-only": body["type"] != "read",
         "lucky": body["type"] == "write" and next(write_numbers) != 1,
         "one-key": body["key"] == 1,
+        "one-write": body["type"] == "write" and body["key"] == 1,
     }
     return is_restarted and refuses_after_restart.get(behaviour)
 

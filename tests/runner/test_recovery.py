@@ -19,7 +19,7 @@ NODE_PROGRAM = Path(__file__).with_name("recovering.py")
 EXPERIMENT = """
 name = "recovery"
 duration = "700ms"
-grace = "0s"
+grace = "{grace}"
 recovery_timeout = "{recovery_timeout}"
 seed = 1
 system = {{ command = {command}, nodes = {nodes} }}
@@ -37,9 +37,9 @@ def conformance_only(*values):
 def run_with(on_processes, tmp_path):
     """Return a function that crashes n1 once, after which it has the given behaviour."""
 
-    def run(behaviour, nodes=3, timeout="5s", recovery_timeout="60s"):
+    def run(behaviour, nodes=3, timeout="5s", recovery_timeout="60s", grace="0s"):
         command = json.dumps([sys.executable, "-S", str(NODE_PROGRAM), behaviour, str(tmp_path / "kv")])
-        times = {"timeout": timeout, "recovery_timeout": recovery_timeout}
+        times = {"timeout": timeout, "recovery_timeout": recovery_timeout, "grace": grace}
         return on_processes(EXPERIMENT.format(command=command, nodes=nodes, **times))
 
     return run
@@ -67,6 +67,14 @@ def test_a_partial_recovery_does_not_pass(run_with, behaviour, nodes, unserved):
     [event] = run.events("not_recovered")
     failures_of_n1 = [failure for failure in event["unserved"] if failure["node"] == "n1"]
     assert {failure["kind"] for failure in failures_of_n1 if failure["is_required"]} == unserved
+    assert fails_given_time("progress", run.finished.recording), run.why
+
+
+@pytest.mark.conformance
+def test_every_key_must_work_again(run_with):
+    run = run_with("one-write", nodes=1, timeout="1s", recovery_timeout="2s", grace="1s")
+    [event] = run.events("not_recovered")
+    assert {failure["kind"] for failure in event["unserved"]} == {"write"}
     assert fails_given_time("progress", run.finished.recording), run.why
 
 

@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.calls import calls_of, workload_calls
 from chaosctl.cli.running import run_one
 from chaosctl.reports.steps import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import RunError
-from tests.conftest import is_as_expected
+from tests.conftest import fails_given_time, is_as_expected
 
 pytestmark = pytest.mark.processes
 
@@ -156,6 +156,43 @@ ready = "http://{listen:80}/"
 operations.audit.post = "/{id}"
 """
 
+CHANGING_SERVER = """
+import http.server, os, pathlib, sys, threading
+
+behaviour, applied = os.environ["BEHAVIOUR"], pathlib.Path(os.environ["DATA"], "applied")
+is_restarted = applied.exists()
+applied.touch()
+
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self):
+        is_refused = {"stale-lock": is_restarted, "sells-out": len(applied.read_text().split()) >= 15}.get(behaviour)
+        if not is_refused:
+            with applied.open("a") as file:
+                print(self.path[1:], file=file)
+        self.send_response(409 if is_refused else 200)
+        self.end_headers()
+
+if is_restarted and behaviour in ("crash-loop", "recycles"):
+    threading.Timer(2, os._exit, [int(behaviour == "crash-loop")]).start()
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+"""Changes after a crash or with time. "recycles" exits without an error, as some servers do after many requests."""
+
+CHANGING_AUDITS = """name = "audits"
+duration = "8s"
+grace = "0s"
+settle = "1s"
+recovery_timeout = "10s"
+faults = [{ kind = "crash", target = "api", at = "2s", duration = "100ms" }]
+workload = { rate = 5, timeout = "5s" }
+expect = { effects.entry.command = ["sh", "-c", "cat $DATA/applied"], pending.none.command = ["echo", "0"] }
+system.environment.DATA = "{data}"
+[system.services.api]
+start = ["python3", "server.py", "{port:80}"]
+ready = "http://{listen:80}/"
+operations.audit.post = "/{id}"
+"""
+
 ETCD_API = with_program(
     "planted_etcd_api.py",
     """name = "etcd-api"
@@ -277,16 +314,52 @@ def test_the_lost_orders_are_counted(run, tmp_path):
 
 
 @pytest.mark.conformance
-def test_no_later_crash_heals_a_stuck_worker(run):
-    later_crash = '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }'
+@pytest.mark.parametrize("stepwise", ["true", "false"])
+def test_a_worker_that_only_our_restart_repairs_is_stuck(run, stepwise):
+    later_crash = '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }' if stepwise == "true" else ""
+    faults = f"faults=[{LOST_REQUESTS}, {later_crash}]"
 
-    result = run(
-        SHOP, "system.environment.BUG=stuck", f"faults=[{LOST_REQUESTS}, {later_crash}]", "recovery_timeout=3s"
-    )
+    result = run(SHOP, "system.environment.BUG=stuck", faults, f"stepwise={stepwise}", "recovery_timeout=10s")
 
-    assert result.verdict.verdict == "unknown"
-    assert "work was still pending" in result.verdict.why
-    assert "did not recover" in "".join(untested_notes(result.recording))
+    assert "stuck until restarted" in result.verdict.checks["progress"].why
+    assert fails_given_time("progress", result.recording)
+    assert {row.kind for row in result.recording.faults} == {"reset"}
+    assert ("did not recover" in "".join(untested_notes(result.recording))) == bool(later_crash)
+
+
+@pytest.mark.conformance
+def test_work_that_a_restart_does_not_bring_is_only_suspected(run):
+    overrides = ('expect.pending.backlog={ command = ["echo", "1"] }', "stepwise=false", "recovery_timeout=2s")
+    verdict = run(SHOP, "system.environment.BUG=drops", f"faults=[{LOST_REQUESTS}]", *overrides).verdict
+    assert verdict.verdict == "unknown"
+    assert "even after a restart. Set expect.deadline" in verdict.why
+
+
+@pytest.mark.conformance
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("behaviour", "symptom"),
+    [
+        ("crash-loop", "kept exiting with an error"),
+        ("stale-lock", "refused every audit"),
+        ("recycles", None),
+        ("sells-out", None),
+    ],
+)
+def test_exits_and_refusals_fail_only_if_a_fault_has_caused_them(run, tmp_path, behaviour, symptom):
+    (tmp_path / "server.py").write_text(CHANGING_SERVER)
+    result = run(CHANGING_AUDITS, f"system.environment.BEHAVIOUR={behaviour}")
+    progress = result.verdict.checks["progress"]
+    if symptom is None:
+        assert progress.result == "pass", progress.why
+    else:
+        assert symptom in progress.why
+        assert fails_given_time("progress", result.recording)
+    if behaviour == "stale-lock":
+        after_crash = [
+            call for call in workload_calls(result.recording) if call.due_ns > result.recording.faults[-1].time
+        ]
+        assert not any(call.is_in_time for call in after_crash)
 
 
 @pytest.mark.conformance

@@ -13,8 +13,12 @@ An operation is *due* when the workload wants it sent. It may be sent later, for
 
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.event_types.runner import NotRecovered
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import Operation, Outcome
+from chaosctl.analysis.history.records import END_OF_TIME, Operation, Outcome
 from chaosctl.support.units import NS_PER_S
 
 
@@ -109,16 +113,29 @@ def workload_calls(recording: Recording) -> list[Call]:
 
     This leaves out three kinds of operations that the runner adds to the workload: the preflight, probes and the final
     reads. It also leaves out operations that were still within their timeout when an interrupted run ended, because
-    they might have succeeded.
+    they might have succeeded. A refusal is no answer here if the system had begun to refuse that operation for good.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
+    refused_since_ns = refused_for_good(recording)
     calls = []
     for call in _all_calls(recording):
         is_preflight = call.due_ns < 0
         may_still_complete = call.completed is None and call.deadline_ns > last_ns
         if not (is_preflight or call.invoked.probe or call.invoked.final or may_still_complete):
-            calls.append(call)
+            is_outage = call.last.refused and call.ended_ns > refused_since_ns.get(call.invoked.f, END_OF_TIME)
+            calls.append(call._replace(completed=replace(call.last, refused=False)) if is_outage else call)
     return calls
+
+
+def refused_for_good(recording: Recording) -> dict[str, int]:
+    """Return the operations that the system still refused when the runner gave up, each with its last success."""
+    last_success_ns = {}
+    for outage in events_of(recording, NotRecovered):
+        for failure in outage.unserved:
+            if failure.symptom == "refuses" and failure.is_required:
+                ends_ns = (call.ended_ns for call in successful_calls(recording, failure.kind))
+                last_success_ns[failure.kind] = max((end for end in ends_ns if end <= outage.until_ns), default=0)
+    return last_success_ns
 
 
 @cached_per_recording

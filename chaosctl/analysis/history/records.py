@@ -51,6 +51,9 @@ FaultPhase = Literal["armed", "applied", "healed", "never"]
 - `never`: it did not start at all.
 """
 
+OutageSymptom = Literal["fails", "refuses", "exits"]
+"""How a node does not serve: with errors or silence, with a "no" to everything, or in a crash loop."""
+
 Row = TypeVar("Row")
 
 
@@ -118,6 +121,9 @@ class UnservedOperation(msgspec.Struct, frozen=True):
     """Whether the operation is a final read."""
     is_required: bool = False
     """Whether the run shows that a healthy system serves it."""
+    symptom: OutageSymptom = "fails"
+    key: str = ""
+    """Set if the operation fails only for this key."""
 
 
 # `gc=False` spares the garbage collector millions of rows. That is safe because no row is part of a reference cycle.

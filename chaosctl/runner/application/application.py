@@ -59,6 +59,7 @@ class Application:
     never_stored: list[str] = field(default_factory=list)
     """The IDs of requests that a fault stopped before any service had stored them."""
     _attempts: list[RequestAttempt] = field(default_factory=list)
+    _final: FinalReading | None = None
 
     def __post_init__(self) -> None:
         self._contracts = contracts_of(self.experiment)
@@ -76,16 +77,9 @@ class Application:
         that worker and hide the problem.
         """
         self.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
-        problem = await self._wait_for_outcomes(since_ns, max(timeout_ns, self._deadline_ns))
+        problem = await self._wait_for_outcomes(since_ns, timeout_ns)
         self.workload.is_holding = False
-        if problem is None:
-            return []
-        # Reads in a report as: The application did not serve new operations completely.
-        return [
-            UnservedOperation(
-                "The application", "new operations completely", problem, is_final=False, is_required=False
-            )
-        ]
+        return [] if problem is None else _unfinished("new operations", problem)
 
     async def refresh(self) -> bool:
         """Read the effects into `traces`, and return whether all queries worked."""
@@ -108,20 +102,48 @@ class Application:
             if contract.has_id_in_answer
         }
 
-    async def read_finally(self) -> None:
-        """Wait until the application has finished its work or the time is up, and record the last reading."""
+    async def wait_until_finished(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Wait until the application has finished its work or the time is up. This is a `Wait` for stalled work.
+
+        A further call succeeds if any of that work gets done. If none does, the earlier reading stays the last one, so
+        that the application is not blamed for what a restart in between has wiped.
+        """
+        earlier = self._final
+        final = await self._take_last_reading(timeout_ns)
+        incomplete = self._incomplete_traces(final.reading)
+        if earlier is None:
+            self._final = final
+            is_stalled = final.ending == "timeout" and bool(incomplete)
+        elif final.reading.error or len(incomplete) >= len(self._incomplete_traces(earlier.reading)):
+            final = earlier
+            is_stalled = True
+        else:
+            self._final = final
+            is_stalled = False
+        if not is_stalled:
+            return []
+        example = self._incomplete_traces(final.reading)[0]
+        return _unfinished("earlier operations", f"{example.operation} {example.id} has {example.counts_text}")
+
+    def record_last_reading(self) -> None:
+        assert self._final is not None, "`wait_until_finished` comes first"
+        self.journal.event(EffectsRead, final=self._final)
+
+    async def _take_last_reading(self, timeout_ns: int) -> FinalReading:
         since_ns = self.clock.now_ns()
-        wait = FinalWait(since_ns, self.settle_ns, self.timeout_ns, self._deadline_ns)
+        wait = FinalWait(since_ns, self.settle_ns, timeout_ns, self._deadline_ns)
         while True:
             asked_ns = self.clock.now_ns()
             reading = await self.queries.read()
-            incomplete = sum(trace.is_incomplete for trace in self._make_traces(reading))
-            ending = wait.add_reading(reading, incomplete, asked_ns, self._machine_stalls())
+            ending = wait.add_reading(reading, len(self._incomplete_traces(reading)), asked_ns, self._machine_stalls())
             if ending is not None:
-                break
+                return FinalReading(
+                    self._contracts, reading, ending, since_ns, asked_ns, self.never_stored, wait.overtime_ns
+                )
             await self.clock.sleep(READ_INTERVAL_NS)
-        final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns, self.never_stored, wait.overtime_ns)
-        self.journal.event(EffectsRead, final=final)
+
+    def _incomplete_traces(self, reading: Reading) -> list[Trace]:
+        return [trace for trace in self._make_traces(reading) if trace.is_incomplete]
 
     def _machine_stalls(self) -> list[Stall]:
         """Return the stalls of the machine so far, in run time."""
@@ -202,6 +224,11 @@ def contracts_of(experiment: Experiment) -> dict[str, Contract]:
             outcomes = {"": effects}  # A single outcome without a name.
         contracts[operation] = Contract(effects, exactly_once, outcomes, has_id_in_answer=bool(request.answer))
     return contracts
+
+
+def _unfinished(operations: str, problem: str) -> list[UnservedOperation]:
+    """Reads in a report as: The application did not serve new operations completely."""
+    return [UnservedOperation("The application", f"{operations} completely", problem)]
 
 
 def _no_first_effects(problem: str, waited_ns: int, *, is_idle: bool, exited_node: str | None) -> RunError:

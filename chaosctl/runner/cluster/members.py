@@ -11,10 +11,11 @@ exit, `saw_exit` finds that it was expected, and starts the next incarnation. An
 as a problem of the node instead.
 """
 
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 import trio
@@ -47,6 +48,20 @@ MIN_INIT_WAIT_NS = NS_PER_S
 MIN_RESTART_INTERVAL_NS = 100 * NS_PER_MS
 """Throttles a node that is restarted automatically and keeps exiting."""
 
+MAX_REMEMBERED_EXITS = 10
+
+STEADY_FACTOR = 2
+STEADY_MARGIN_NS = NS_PER_S
+"""A node that exited with an error is steady again after this multiple of its last life, plus this margin."""
+
+
+class ErrorExit(NamedTuple):
+    """A process that ended on its own with an error. Times are run times."""
+
+    started_ns: int
+    ended_ns: int
+    why: str
+
 
 class PendingRestart(msgspec.Struct, frozen=True):
     """The arguments of a `Members.start` that has to wait."""
@@ -78,6 +93,7 @@ class Member(msgspec.Struct):
     is_init_overdue: bool = False
     pending_restart: PendingRestart | None = None
     started_ns: int = 0
+    error_exits: deque[ErrorExit] = msgspec.field(default_factory=partial(deque, maxlen=MAX_REMEMBERED_EXITS))
     armed: list[ArmedPoint] = msgspec.field(default_factory=list)
     """The places in the pattern's code at which a fault waits for this node. They stay armed after a restart."""
     points_seen: dict[str, int] = msgspec.field(default_factory=dict)
@@ -157,6 +173,17 @@ class Members:
             for member in self.by_name.values()
             if member.state == "starting" or member.is_about_to_restart
         )
+
+    def unsteady_nodes(self, since_ns: int) -> dict[str, list[ErrorExit]]:
+        """Return the nodes that have exited with an error since this run time and may do so again, with those exits."""
+        unsteady = {}
+        for name, member in self.by_name.items():
+            if exits := [exit_ for exit_ in member.error_exits if exit_.ended_ns > since_ns]:
+                last_life_ns = exits[-1].ended_ns - max(exits[-1].started_ns, since_ns)
+                uptime_ns = self._runtime.now_ns() - member.started_ns if member.is_live else 0
+                if uptime_ns < STEADY_FACTOR * last_life_ns + STEADY_MARGIN_NS:
+                    unsteady[name] = exits
+        return unsteady
 
     def saw_event(self, event: EventRow) -> None:
         """Track changes of leadership, and the exit of a service after SIGTERM."""
@@ -403,6 +430,10 @@ class Members:
         stderr = self._read_stderr(name)
         why = stderr.explain(f"ended{when} ({_status_text(status)})")
         self._journal.event(Died, node=name, status=status, why=why)
+        if status != 0:
+            member = self.by_name[name]
+            started_ns = member.started_ns - self._journal.zero_ns
+            member.error_exits.append(ErrorExit(started_ns, self._journal.now_ns(), why))
 
         cause = f"{USER_ERROR_PREFIX}{stderr.user_error}" if stderr.user_error else _status_text(status)
         if was_starting:

@@ -25,7 +25,8 @@ from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
 from chaosctl.experiment.model import POWER_CUT, Experiment, FaultTable
 from chaosctl.experiment.service_defaults import default_plan_for
 from chaosctl.experiment.toml.dump import as_written
-from chaosctl.faults.plan import fault_names
+from chaosctl.faults.node_faults import Pause
+from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import POLL_NS, RunClock
@@ -45,7 +46,7 @@ MAX_WARM_UP_NS = 5 * NS_PER_S
 """A system that has just started may still fail operations. The first fault waits at most this long for that to end."""
 
 MAX_OVERTIME_NS = 20 * NS_PER_S
-"""Once recoveries have taken this long in total, the default plan skips faults, so that it ends within a minute.
+"""Once recoveries have taken this long in total, the default plan skips faults, so that it ends in about a minute.
 
 It keeps its last faults, which crash all nodes. An application skips none, because each fault tests another service.
 """
@@ -137,8 +138,31 @@ class Steps(msgspec.Struct):
         if fault.when is not None:  # The fault waits for a message or an event, which may never come.
             await self.clock.wait_while(lambda: not planned.occurrence_count, timeout_ns=self.recovery.timeout_ns)
             self.schedule.withdraw(planned)
+        if isinstance(fault, Pause):
+            await self._line_up_fresh_requests(fault)
+        await self._feed(planned)
         await self.clock.wait_while(self.schedule.is_busy)
         workload.set_data_aside()  # Later writes must not overwrite all the data that this fault may have damaged.
+
+    async def _line_up_fresh_requests(self, pause: Pause) -> None:
+        """Let a paused node find requests whose clients still wait when it resumes, and few others.
+
+        An old leader serves only until it hears of the new one. It would spend that moment on requests that have timed
+        out long ago, and whose wrong answers nobody sees.
+        """
+        paused = [node for node in self.workload.nodes if self.members.by_name[node].is_paused]
+        resume_ns = self.clock.now_ns() + to_ns(pause.paused_s)
+        await self.clock.sleep(min(HOLD_NS, to_ns(pause.paused_s)))  # These requests take effect after their timeout.
+        self.clients.shed_filter = lambda operation, node: (operation.node or node) in paused
+        await self.clock.sleep_until(resume_ns - to_ns(self.experiment.workload.timeout))
+        self.clients.shed_filter = None
+
+    async def _feed(self, planned: PlannedFault) -> None:
+        """Send the extra requests that a fault needs, such as a burst of resets, for as long as it is active."""
+        for _ in range(planned.fault.extra_requests() * len(self.workload.nodes) // PARALLEL_PROBES):
+            if planned.active_count:
+                self._send_probes(self.workload.last_writes(PARALLEL_PROBES, self.recovery.random), self.workload.nodes)
+                await self.recovery.finish_probes()
 
     async def _write_just_before_crash(self) -> None:
         """Send some writes, and return as soon as half of them have ended.

@@ -24,7 +24,6 @@ from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.history.trials import TrialEnded, TrialRecord
 from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application, contracts_of
@@ -34,7 +33,7 @@ from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.support.errors import RunError
-from chaosctl.support.units import NS_PER_MS, to_ns
+from chaosctl.support.units import NS_PER_MS
 
 SAMPLE_COUNT = 3
 """Requests without a fault, per operation, and per outcome if it has several."""
@@ -80,7 +79,7 @@ class Trials:
             for operation, contract in contracts_of(self.experiment).items()
             if len(contract.outcomes) > 1
         }
-        self._timeout_ns = max(self.recovery.timeout_ns, to_ns(self.experiment.expect.deadline or 0))
+        self._timeout_ns = self.recovery.work_timeout_ns
         self.is_broken = False
         """Whether even a restart did not repair the application, so that no further trial can run."""
 
@@ -138,7 +137,7 @@ class Trials:
         """Run the trials of the experiment file, until the application does not recover from one."""
         faults = self.experiment.faults
         for name, fault in zip(fault_names(faults), faults, strict=True):
-            if self.recovery.has_needed_restart:
+            if self.recovery.has_timed_out:
                 self.journal.event(NotTried, fault=name, why="the application did not recover from an earlier fault")
                 continue
             for _ in range(fault.count or 1):
@@ -154,7 +153,8 @@ class Trials:
         """
         trial = await self._run_once(fault)
         if trial.missed and not trial.unserved:
-            await self._restart_programs()
+            await self.recovery.restart_programs()
+            self.is_broken = bool(await self.client.probe(self._timeout_ns))
             trial = await self._run_once(fault)
         self.journal.event(TrialEnded, trial=trial)
         return trial
@@ -292,38 +292,14 @@ class Trials:
     async def _recover(self) -> list[UnservedOperation]:
         """Wait until the application works again. If it does not, restart it, and return what did not work."""
         timeout_ns = self._timeout_ns
-        if self.recovery.has_needed_restart:
+        if self.recovery.has_timed_out:
             # The first outage had the full timeout, and has already decided the verdict. One bug often causes dozens
             # of further outages, so a full wait for each would only make the run slow.
             timeout_ns = min(timeout_ns, 2 * self.client.wait_limit_ns)
-        return await self.recovery.wait_or_restart(self.client.probe, timeout_ns, self._restart_programs)
-
-    async def _restart_programs(self) -> bool:
-        """Restart the user's programs, but no server or stub. Return whether the application worked soon after.
-
-        If it did not, it gets the full timeout too, and `is_broken` says whether it failed even then.
-        """
-        services = self.experiment.system.services
-        programs = [name for name in self.client.placement if not (services[name].kind or services[name].stub)]
-        # Workers, which have no `ready` test, come last. They resume their work at once, and a service that is still
-        # down would be a new fault for that work.
-        listening_programs = [name for name in programs if services[name].ready]
-        workers = [name for name in programs if not services[name].ready]
-        await self._restart(listening_programs)
-        await self._restart(workers)
-
-        unserved = await self.client.probe(4 * self.client.wait_limit_ns)
+        unserved = await self.recovery.wait_or_restart(self.client.probe, timeout_ns)
         if unserved:
             self.is_broken = bool(await self.client.probe(self._timeout_ns))
-        return not unserved
-
-    async def _restart(self, services: list[str]) -> None:
-        """Kill these services, and wait until they listen again."""
-        if not services:
-            return
-        self.schedule.add(Crash.model_validate({"name": "restart", "target": services, "restart_after": RESTART_AFTER}))
-        await self.clock.wait_while(self.schedule.is_busy)
-        await self.client.wait_for_restarts()
+        return unserved
 
 
 Search = Callable[[Trials], Awaitable[None]]

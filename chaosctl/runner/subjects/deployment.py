@@ -68,6 +68,7 @@ class Deployment:
             parts.clock,
             random=random_stream(parts.seed, "recovery"),
             timeout_ns=parts.recovery_timeout_ns,
+            work_timeout_ns=max(parts.recovery_timeout_ns, to_ns(parts.experiment.expect.deadline or 0)),
         )
 
     # Before the faults.
@@ -100,10 +101,6 @@ class Deployment:
         """Note a step of a fault. After its start or end, the system must show again that it serves."""
         if row.phase in ("applied", "healed"):
             self.health.saw_fault(row.time)
-
-    def saw_node_exit(self, node: str, status: int) -> None:
-        """Tell the clients that were waiting for the node's answers."""
-        self.parts.clients.node_crashed(node)
 
     # After the faults.
 

@@ -98,11 +98,6 @@ class ServiceDeployment(Deployment):
             self.parts.workload.set_data_aside()
         super().saw_fault(row)
 
-    def saw_node_exit(self, node: str, status: int) -> None:
-        """Ignore the status 0, with which an adapter ends after it has answered all its requests."""
-        if status != 0:
-            super().saw_node_exit(node, status)
-
     async def wait_for_writes(self) -> None:
         """Also report the servers that no program has used, and clean up a service that outlives the run."""
         self._report_unused_servers()
@@ -142,6 +137,8 @@ class EffectsDeployment(ServiceDeployment):
         )
         parts.clients.on_outcome.append(self._application.saw_outcome)
         self.recovery.after_each_fault.append(self._application.wait_for_new_effects)
+        if "no-durability" not in parts.experiment.expect.promises:  # Otherwise a restart may lose work.
+            self.recovery.programs = _programs_in_restart_order(parts)
 
     async def preflight(self) -> None:
         """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
@@ -166,7 +163,22 @@ class EffectsDeployment(ServiceDeployment):
 
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
-        await self._application.read_finally()
+        await self.recovery.wait_or_restart(self._application.wait_until_finished, self.parts.recovery_timeout_ns)
+        self._application.record_last_reading()
+
+
+def _programs_in_restart_order(parts: Parts) -> list[list[str]]:
+    """Return the nodes of the user's programs, without servers and stubs.
+
+    Workers, which have no `ready` test, come last. They resume their work at once, and a service that is still down
+    would be a new fault for that work.
+    """
+    listening: list[str] = []
+    workers: list[str] = []
+    for name, service in parts.experiment.system.services.items():
+        if service.start and not (service.kind or service.stub or service.once):
+            (listening if service.ready else workers).extend(parts.placement[name])
+    return [nodes for nodes in (listening, workers) if nodes]
 
 
 # Setting up the machine before the first node starts.

@@ -25,7 +25,17 @@ from itertools import count, islice
 from random import Random
 from typing import Any
 
-from chaosctl.runner.workloads.workload import Body, Count, Invocation, Options, Outcome, Share, Workload, require_int
+from chaosctl.runner.workloads.workload import (
+    Body,
+    Count,
+    Invocation,
+    Key,
+    Options,
+    Outcome,
+    Share,
+    Workload,
+    require_int,
+)
 
 MAX_REREAD_MESSAGES = 5
 """One poll in four starts up to this many messages before the newest polled one."""
@@ -111,6 +121,13 @@ class Kafka(Workload):
                 newest_keys = islice(reversed(self._highest_committed), self.options.keys)
                 return Invocation("list_committed_offsets", sorted(newest_keys))
         return self._next_poll(random)
+
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        """Return the log of a send. The final reads cover the polls of every log."""
+        return invocation.value[:1] if invocation.f == "send" else []
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        return Invocation("send", [key, next(self._next_message)])
 
     def scripted(self, f: str, value: Any) -> Invocation:
         if f == "send" and not (isinstance(value, list) and len(value) == 2):

@@ -22,6 +22,7 @@ from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
+    Key,
     Options,
     Outcome,
     Refusals,
@@ -122,6 +123,16 @@ class KeyValue(Workload):
         keys = self._keys_set_aside[self._read_back_count :]
         self._read_back_count = len(self._keys_set_aside)
         return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
+
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        return [invocation.value[0]]
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        if kind == "read":
+            return Invocation("read", [key, None])
+        if kind == "write" and key not in self._keys_set_aside:
+            return Invocation("write", [key, next(self._next_value)])
+        return None
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read of `value = KEY`, a write of `[KEY, VALUE]`, a cas of `[KEY, [FROM, TO]]`."""

@@ -19,6 +19,7 @@ from chaosctl.runner.workloads.workload import (
     Body,
     Count,
     Invocation,
+    Key,
     Options,
     Outcome,
     Refusals,
@@ -54,9 +55,9 @@ class _Transactions(Workload):
     write_name: ClassVar[str]
 
     def __post_init__(self) -> None:
-        self._keys = list(range(self.options.keys))
+        self._keys: list[Key] = list(range(self.options.keys))
         self._next_unused_key = self.options.keys
-        self._write_counts: Counter[int] = Counter()
+        self._write_counts: Counter[Key] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:
         length = random.randint(1, self.options.longest)
@@ -98,6 +99,14 @@ class _Transactions(Workload):
         """
         return "read-only txn" if all(part[0] == "r" for part in invocation.value) else "txn"
 
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        """Return the keys that a transaction writes, or those of a read-only one."""
+        written = [key for f, key, _value in invocation.value if f != "r"]
+        return written or [key for _f, key, _value in invocation.value]
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        return Invocation("txn", [self._write(key) if kind == "txn" else ["r", key, None]])
+
     def _check_micro_operation(self, sent: MicroOperation, answered: MicroOperation) -> None:
         """Raise ValueError unless the answer repeats a write, or fills in a read."""
         f, key, value = sent
@@ -110,14 +119,15 @@ class _Transactions(Workload):
             raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
 
     def _random_micro_operation(self, random: Random) -> MicroOperation:
-        """Return a read or a write of a key in use. After a key's last write, a new key takes its slot."""
-        slot = random.randrange(len(self._keys))
-        key = self._keys[slot]
-        if random.random() < self.options.reads:
-            return ["r", key, None]
+        """Return a read or a write of a key in use."""
+        key = self._keys[random.randrange(len(self._keys))]
+        return ["r", key, None] if random.random() < self.options.reads else self._write(key)
+
+    def _write(self, key: Key) -> MicroOperation:
+        """Return a write of a new value. After a key's last write, a new key takes its slot."""
         self._write_counts[key] += 1
-        if self._write_counts[key] == self.options.writes_per_key:
-            self._keys[slot] = self._next_unused_key
+        if self._write_counts[key] == self.options.writes_per_key and key in self._keys:
+            self._keys[self._keys.index(key)] = self._next_unused_key
             self._next_unused_key += 1
         return [self.write_name, key, self._write_counts[key]]
 

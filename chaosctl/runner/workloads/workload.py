@@ -31,6 +31,9 @@ Count = Annotated[int, msgspec.Meta(ge=1)]
 Body = dict[str, Any]
 """The JSON body of a request or a reply. A reply comes from the system under test, and may have any shape."""
 
+Key = int | str
+"""Names one of the registers, lists or logs that a workload uses."""
+
 OutcomeType = Literal["ok", "fail", "info"]
 """Jepsen's three results: the operation took effect, it did not, or it is indeterminate."""
 
@@ -128,8 +131,8 @@ class Workload:
     Each indeterminate one widens the range of results that the checks must accept. So clients send only one at a time
     to a node that has stopped answering.
     """
-    exhaustible: ClassVar[frozenset[str]] = frozenset()
-    """Operations that a healthy system may refuse for ever, because money or stock is used up."""
+    exhaustible = frozenset[str]()
+    """Operations that a healthy system may refuse for ever, because money or stock is used up. See refusals.py."""
     exclusive: ClassVar[frozenset[str]] = frozenset()
     """Operations on something that only one client can hold, such as a lock.
 
@@ -203,6 +206,14 @@ class Workload:
     def kind_of(self, invocation: Invocation) -> str:
         """Return the kind of an operation. A system has recovered from a fault only when each kind works again."""
         return invocation.f
+
+    def keys_of(self, invocation: Invocation) -> list[Key]:
+        """Return the keys that an operation uses. If it fails, each must show with `probe_key` that it works again."""
+        return []
+
+    def probe_key(self, kind: str, key: Key) -> Invocation | None:
+        """Return a new operation of this kind on only this key, or None if the key must be left alone."""
+        return None
 
     def retry(self, invocation: Invocation) -> Invocation | None:
         """Return the operation to send after this one got an error or no answer, or None to give up."""

@@ -70,8 +70,7 @@ class ServicePrograms:
             return
         cause = f"by signal {-status}" if status < 0 else f"with status {status}"
         advice = "; it must stay in the foreground" if status == 0 else ""
-        failure_status = max(status, 1)  # The exit is unexpected, also after status 0 or a signal, which is negative.
-        exit_adapter(f"the service ended {cause}{advice}", failure_status, prefix=SERVICE_EXIT_PREFIX)
+        exit_adapter(f"the service ended {cause}{advice}", 1 if status < 0 else status, prefix=SERVICE_EXIT_PREFIX)
 
 
 def abort_run(reason: str) -> NoReturn:

@@ -5,11 +5,12 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     n1 exits with status 1, although no fault killed it
     n1 restarts after a crash, and hangs before it answers `init`, the first message to every node
     n1 serves writes until its database restarts, and never reconnects (see `find_outage`)
+    a worker takes no job until chaosctl restarts it, or keeps exiting with an error (see `find_outage`)
     a simulated n1 reads a request, and neither answers nor refuses it (see `ignored_requests`)
 """
 
 from statistics import median
-from typing import ClassVar, NamedTuple, Self
+from typing import ClassVar
 
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.liveness.ignored_requests import ignored_in_simulation, report_ignored_requests
@@ -18,6 +19,7 @@ from chaosctl.analysis.history.event_types.runner import (
     Exited,
     NoInitOk,
     NotRecovered,
+    ProgramsRestarted,
     Ready,
     RecoveredLate,
     RunnerEvent,
@@ -53,8 +55,9 @@ MAX_TIMEOUT_SHARE = 0.1
 class Progress:
     """No node exits on its own, and after the last fault every node serves again within `recovery_timeout`.
 
-    chaosctl always checks this. Each kind of operation must work again, and all final reads must be answered. In a
-    simulation, a running node must also answer or refuse every request that it reads, even in a partition.
+    chaosctl always checks this. Each kind of operation must work again, for every key, and all final reads must be
+    answered. A program must not be stuck until restarted, or keep exiting with an error. In a simulation, a running
+    node must also answer or refuse every request that it reads, even in a partition.
     """
 
     rank: ClassVar[Rank] = Rank.PROGRESS
@@ -170,60 +173,38 @@ def find_outage(recording: Recording) -> CheckResult | None:
     events = events_of(recording, NotRecovered)
     if not events:
         return None
-    outage = _Outage.from_event(events[0])
-    symptom = _outage_text(recording, outage)
+    outage = events[0]
+    unserved = sorted(outage.unserved, key=lambda operation: not operation.is_required)
+    worst = unserved[0]
+    symptom = _outage_text(recording, outage, worst)
     evidence = [
         Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
-        for operation in outage.unserved[:MAX_SHOWN_OPERATIONS]
+        for operation in unserved[:MAX_SHOWN_OPERATIONS]
     ]
 
     if advice := _tight_timeout_advice(recording) or _overload_advice(recording):
         return untested(f"{symptom} {advice}", *evidence)
-    if not outage.worst.is_required:  # The run does not show that a healthy system serves it.
+    if not worst.is_required:  # The run does not show that a healthy system serves it.
         return untested(f"{symptom} {_longer_wait_advice(outage)}", *evidence)
-    if outage.worst.error == "net-timeout" and _was_never_answered(recording, outage.worst):
+    if worst.error == "net-timeout" and _was_never_answered(recording, worst):
         # The clients' timeout may be too short even for a healthy system.
         return as_suspected(untested(symptom, *evidence), recording.info.timeout_advice or timeout_advice(recording))
-    if outage.worst.error == "net-timeout" and recording.info.is_lossy and not recording.info.repairs_loss:
+    if worst.error == "net-timeout" and recording.info.is_lossy and not recording.info.repairs_loss:
         # Each lost attempt costs a whole timeout, so a few unlucky ones fill the wait.
         advice = f"The network may have lost each attempt. {_longer_wait_advice(outage)}"
         if outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * recording.info.timeout * NS_PER_S:
             return as_suspected(untested(symptom, *evidence), advice)
 
     return overdue(
-        f"{symptom} {_longer_wait_advice(outage)}",
+        f"{symptom} {_longer_wait_advice(outage)}" if worst.symptom == "fails" else symptom,
         *evidence,
         since_ns=outage.since_ns,
         until_ns=outage.until_ns,
         # A database or broker that is still down excuses the system. One of its own nodes does not.
         waits_for=recording.info.server_nodes,
         # `recovery_timeout` is generous, so half of it is enough, even if a busy machine took the rest.
-        needs_ns=outage.recovery_timeout_ns // 2,
+        needs_ns=outage.timeout_ns // 2,
     )
-
-
-class _Outage(NamedTuple):
-    """The operations that failed throughout the runner's wait from `since_ns` to `until_ns`."""
-
-    unserved: list[UnservedOperation]
-    """The required ones come first."""
-    since_ns: int
-    until_ns: int
-    recovery_timeout_ns: int
-
-    @classmethod
-    def from_event(cls, event: NotRecovered) -> Self:
-        return cls(
-            unserved=sorted(event.unserved, key=lambda operation: not operation.is_required),
-            since_ns=event.since_ns,
-            until_ns=event.until_ns or event.time,
-            recovery_timeout_ns=event.timeout_ns,
-        )
-
-    @property
-    def worst(self) -> UnservedOperation:
-        """The operation that decides the result."""
-        return self.unserved[0]
 
 
 # Signs that even a healthy system could not have served the clients.
@@ -272,13 +253,16 @@ def _was_never_answered(recording: Recording, operation: UnservedOperation) -> b
 # Wording.
 
 
-def _outage_text(recording: Recording, outage: _Outage) -> str:
+def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOperation) -> str:
     """Describe the worst operation, with all nodes that fail it alike: "n1, n2 did not serve write, although ..."."""
-    worst = outage.worst
     alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
-    nodes = ", ".join(other.node for other in alike)
+    nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
     operation_name = f"the final {worst.kind}" if worst.is_final else worst.kind
-    text = f"{nodes} did not serve {operation_name}"
+    text = {
+        "fails": f"{nodes} did not serve {operation_name}" + (f" for key {worst.key}" if worst.key else ""),
+        "refuses": f"{nodes} refused every {worst.kind}",
+        "exits": f"{nodes} kept exiting with an error",
+    }[worst.symptom]
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we know which one it was.
     earlier_faults = [fault for fault in recording.faults if fault.time < outage.until_ns]
@@ -286,9 +270,13 @@ def _outage_text(recording: Recording, outage: _Outage) -> str:
         text += f" after {earlier_faults[-1].name}"
 
     waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S
-    return f"{text}, although chaosctl waited {waited_s:.1f} s with no fault active."
+    text += f", although chaosctl waited {waited_s:.1f} s with no fault active."
+    if outage.was_stuck:
+        return f"{text} It was stuck until restarted."
+    was_restarted = any(event.time >= outage.until_ns for event in events_of(recording, ProgramsRestarted))
+    return f"{text} A restart did not help." if was_restarted else text
 
 
-def _longer_wait_advice(outage: _Outage) -> str:
-    suggested_s = max(1, round(EXTENSION_FACTOR * outage.recovery_timeout_ns / NS_PER_S))
+def _longer_wait_advice(outage: NotRecovered) -> str:
+    suggested_s = max(1, round(EXTENSION_FACTOR * outage.timeout_ns / NS_PER_S))
     return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'

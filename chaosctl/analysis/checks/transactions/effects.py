@@ -29,6 +29,8 @@ from chaosctl.analysis.history.effects import (
     final_reading,
     final_traces,
 )
+from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.liveness import as_suspected
@@ -37,7 +39,7 @@ from chaosctl.support.units import NS_PER_S
 
 MAX_SHOWN_OPERATIONS = 4
 
-WAIT_LONGER_ADVICE = "Shorten the application's timers, or wait longer with expect.deadline."
+WAIT_LONGER_ADVICE = "Set expect.deadline to the time that such work may take."
 
 
 class Effects:
@@ -132,7 +134,9 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
     evidence = [_trace_evidence(trace) for trace in reported[:MAX_SHOWN_OPERATIONS]]
     why = f"{count_text(len(reported), 'operation')} had incomplete effects after {_wait_text(final)}"
     if not lost:
-        return as_suspected(untested(f"{why}.", *evidence, incomplete=len(reported)), _why_inconclusive(final))
+        return as_suspected(
+            untested(f"{why}.", *evidence, incomplete=len(reported)), _why_inconclusive(recording, final)
+        )
 
     # `verdict.liveness` fails the check only if the application had `needs_ns` without delays of a busy machine. The
     # runner has extended its wait by `overtime_ns` to make up for such delays, so that part is not required.
@@ -189,12 +193,14 @@ def _why_lost(final: FinalReading) -> str:
     return "nothing was pending" if final.ending == "idle" else "the deadline had passed"
 
 
-def _why_inconclusive(final: FinalReading) -> str:
+def _why_inconclusive(recording: Recording, final: FinalReading) -> str:
     """Explain why missing effects may still come, and what to change."""
     if final.ending == "backlog":
         return "Effects were still arriving. Reduce workload.rate, or raise expect.deadline."
     if any(final.reading.pending.values()):
-        return f"They may be late: {_pending_text(final)}. {WAIT_LONGER_ADVICE}"
+        was_restarted = any(event.time >= final.until_ns for event in events_of(recording, ProgramsRestarted))
+        restart = ", even after a restart" if was_restarted else ""
+        return f"They may be late: {_pending_text(final)}{restart}. {WAIT_LONGER_ADVICE}"
     has_pending_queries = bool(final.reading.pending)
     advice = WAIT_LONGER_ADVICE if has_pending_queries else "Add [expect.pending] or expect.deadline."
     return f"They may be late. {advice}"

@@ -132,8 +132,16 @@ class NotRecovered(RunnerEvent):
     timeout_ns: int
     unserved: list[UnservedOperation]
     """The operations that still did not succeed."""
-    until_ns: int | None = None
-    """When the wait ended, if that was before this event."""
+    until_ns: int
+    """When the wait ended. A restart may lie between that and this event."""
+    was_stuck: bool = False
+    """Whether a restart of the programs brought what the wait had not."""
+
+
+class ProgramsRestarted(RunnerEvent):
+    """The runner restarted the programs of an application, to see whether they were stuck. This is no fault."""
+
+    nodes: list[str]
 
 
 class RecoveredLate(RunnerEvent):

@@ -1,0 +1,56 @@
+"""Tells an operation that a fault has broken from one that is refused anyway, as when an item is sold out.
+
+Both look the same in one run: the operation succeeds for a while, and is then refused for good. So chaosctl makes a
+*control run* of the same workload without faults. If that ends in refusals too, they are a rule of the application,
+and the experiment runs again with this knowledge.
+"""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from chaosctl.analysis.history.calls import refused_for_good
+from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.result import RunResult
+from chaosctl.runner.run import Watcher, run_on_processes
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_S
+
+CONTROL_FOLDER = "without-faults"
+"""Inside the folder of the first run."""
+
+LENGTH_FACTOR = 1.5
+LENGTH_MARGIN_S = 2.0
+"""The control run is this much longer than the time until the refusals, because probes have used up some stock too."""
+
+
+def run_with_control(
+    plan: Plan, results_folder: Path, watch: Watcher | None, notify: Callable[[str], object]
+) -> RunResult:
+    """Run a plan on real processes. If it refuses an operation for good, find out whether the faults are to blame."""
+    run = run_on_processes(plan, results_folder, watch)
+    last_success_ns = refused_for_good(run.recording)
+    has_other_failure = any(name != "progress" and check.result == "fail" for name, check in run.verdict.checks.items())
+    if not last_success_ns or has_other_failure or run.interrupted or plan.experiment.has_trials:
+        return run
+
+    operations = ", ".join(last_success_ns)
+    notify(f"Every {operations} was refused at the end: trying the same workload without faults.")
+    duration_s = LENGTH_FACTOR * max(last_success_ns.values()) / NS_PER_S + LENGTH_MARGIN_S
+    if not last_success_ns.keys() <= _refused_without_faults(run, duration_s, watch):
+        return run
+
+    notify(f"{operations} is refused without faults too: repeating the run, and accepting that.")
+    fresh_plan = make_plan(plan.experiment, plan.seed)
+    fresh_plan.workload.exhaustible |= frozenset(last_success_ns)
+    return run_on_processes(fresh_plan, results_folder, watch)
+
+
+def _refused_without_faults(run: RunResult, duration_s: float, watch: Watcher | None) -> set[str]:
+    """Return the operations that succeed at first in a control run, and are then refused for good."""
+    assert run.folder is not None, "a run on processes has a folder"
+    experiment = run.plan.experiment.model_copy(update={"faults": [], "stepwise": False, "duration": duration_s})
+    try:
+        control = run_on_processes(make_plan(experiment, run.plan.seed), run.folder / CONTROL_FOLDER, watch)
+    except RunError:  # The damage has outlasted the first run, as it can in a service that chaosctl did not start.
+        return set()
+    return set(refused_for_good(control.recording))
