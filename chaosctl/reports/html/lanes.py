@@ -29,7 +29,8 @@ from chaosctl.analysis.history.records import END_OF_TIME, Operation
 from chaosctl.reports.formatting import time_text
 from chaosctl.support.text import printable, printable_json
 
-MAX_OPERATIONS = 16
+MAX_OPERATIONS = 12
+"""A drawing of this size fits on a page."""
 
 MAX_LABEL_CHARS = 26
 """The tooltip has the full text."""

@@ -35,10 +35,4 @@
       move(by);
     });
   }
-
-  // The operation that contradicts the others is the last one: it must be in view, also when its picture is unfolded.
-  for (const check of document.querySelectorAll("details:has(.scroll)")) {
-    const picture = check.querySelector(".scroll");
-    check.addEventListener("toggle", () => (picture.scrollLeft = picture.scrollWidth));
-  }
 })();
