@@ -139,7 +139,9 @@ def _groups_that_separate(services: list[str], callers: list[str], callee: str) 
 
 
 def _knows_address(system: TomlTable, caller: str, callee: str) -> bool:
-    """Return whether the caller's table or the shared environment has a placeholder such as `{callee:5432}`."""
+    """Return whether the caller has a placeholder such as `{callee:5432}`, or the Compose file links the two."""
+    if isinstance(container := system["services"][caller].get("container"), dict):
+        return callee in container.get("uses", ())
     templates = [system["services"][caller], system.get("environment")]
     return any(match["word"] == callee for match in placeholders(templates))
 

@@ -2,7 +2,7 @@
 
 Loading has these steps:
 
-1. Parse the text, apply the `--set` overrides, and expand `[system.service]` to `[system.services]`.
+1. Parse the text, apply the `--set` overrides, and expand `[system.service]` or a Compose file to `[system.services]`.
 2. Read the user's Python files that the experiment names (own_code.py).
 3. Pick the `Scope` of the subject (validation/scope.py). Only that class knows what kind of system is tested.
 4. Replace secrets by references, add the subject's defaults, and convert the bounds of thresholds to numbers.
@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.compose.services import add_compose_services
 from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Experiment, TableWithOptions
@@ -61,6 +62,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     diagnostics = Diagnostics(file, text)
     data = _parse_with_overrides(text, catalogue, overrides, diagnostics)
     expand_short_form(data, diagnostics)
+    add_compose_services(data, diagnostics)
 
     # The user's Python files may define more patterns, faults and checks.
     code = read_own_code(data, diagnostics)

@@ -14,6 +14,7 @@ gives better error messages.
 """
 
 import math
+from graphlib import TopologicalSorter
 from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
@@ -173,6 +174,17 @@ SINGLE_SERVICE_NAME = "service"
 """`[system.service]` is short for `[system.services.service]`. Alone, this service has the nodes of `system.nodes`."""
 
 
+class ContainerTable(Table):
+    """What chaosctl has read in the Compose file about a service. Saved experiments have it. You do not write it."""
+
+    service: str
+    """Its name in the Compose file."""
+    needs: list[str] = []
+    """The services in its `depends_on`."""
+    uses: list[str] = []
+    """The services that it may call. The default faults hit these links."""
+
+
 class ServiceTable(Table):
     """Your program, or a server: how its nodes start, and how clients use them.
 
@@ -200,7 +212,7 @@ class ServiceTable(Table):
     """Where the program starts, such as `"../app"` or `"{data}"`. Default: the folder of the experiment file."""
     ready: str | None = None
     """Address that answers 2xx when the node can serve. Requests go to the same host and port.
-    A worker needs none: it is ready at its first connection."""
+    Without a path, any status below 500 will do. A worker needs none: it is ready at its first connection."""
     replicas: int | None = Field(None, ge=1, le=20)
     """Number of nodes: `api-1`, `api-2` and so on. Default: one, called `api`. In the short form: `system.nodes`."""
     once: bool = False
@@ -214,6 +226,11 @@ class ServiceTable(Table):
     Alone, the server is tested. Beside your programs, it serves them."""
     options: dict[str, Any] = {}
     """With `kind`: its options."""
+    url: str | None = None
+    """For a server of a Compose project: login and port for queries, such as `"postgresql://app:${PASSWORD}@db/shop"`.
+    Default: what the project's variables say."""
+    container: ContainerTable | None = None
+    """Set by chaosctl, for a service of a Compose project."""
     operations: dict[str, OperationTable] = {}
     """The requests that clients send, by name."""
     environment: dict[str, str] = {}
@@ -255,8 +272,14 @@ class SystemTable(TableWithOptions):
     """Your own service, in `[system.service]`."""
     services: dict[str, ServiceTable] = {}
     """Your own application: its programs, databases and brokers, by name."""
+    compose: str | list[str] | None = None
+    """A Compose file, or several, from which chaosctl takes the services. `services` then only adds keys to them."""
+    skip: list[str] = []
+    """With `compose`: services that are not started."""
+    allow: list[str] = []
+    """With `compose`: outside addresses that containers may call, such as `["pypi.org", "*.example.com:443"]`."""
     environment: dict[str, str] = {}
-    """Environment variables of the programs of all services."""
+    """Environment variables of the programs of all services. Compose sees them too, such as `COMPOSE_PROFILES`."""
     nodes: int | list[str] = 3
     """How many nodes, or a list of their names."""
     broken: str | None = None
@@ -284,6 +307,10 @@ class SystemTable(TableWithOptions):
     def is_external(self) -> bool:
         """Whether the nodes are external programs and not a built-in pattern."""
         return self.command is not None or bool(self.services)
+
+    @property
+    def compose_files(self) -> list[str]:
+        return [self.compose] if isinstance(self.compose, str) else self.compose or []
 
     @property
     def has_named_services(self) -> bool:
@@ -346,9 +373,27 @@ class SystemTable(TableWithOptions):
         return operations
 
     def start_order(self) -> list[list[str]]:
-        """Return the nodes in groups that start one after the other: an application's servers, then all others."""
-        servers = list(self.servers())
-        return [servers, [node for node in self.node_names() if node not in servers]]
+        """Return the nodes in groups that start one after the other."""
+        replicas = self.replicas()
+        groups = (
+            [node for name in group for node in replicas.get(name, ())] for group in self.services_in_start_order()
+        )
+        return list(filter(None, groups)) or [self.node_names()]
+
+    def services_in_start_order(self) -> list[list[str]]:
+        """Return the services in groups: the servers before all others, and containers after those that they need."""
+        needs = {name: service.container.needs if service.container else [] for name, service in self.services.items()}
+        first = [name for name, service in self.services.items() if service.kind]
+        for name in first:  # The list grows: what a server needs must not wait for that server.
+            first += [needed for needed in needs[name] if needed not in first]
+
+        order = TopologicalSorter({name: needs[name] + ([] if name in first else first) for name in needs})
+        order.prepare()
+        groups = []
+        while group := order.get_ready():
+            groups.append([name for name in self.services if name in group])
+            order.done(*group)
+        return groups
 
     def node_names(self) -> list[str]:
         """Return n1..nN, or the names that the file gives."""

@@ -109,7 +109,7 @@ def transport_of(experiment: Experiment) -> Transport:
     services = experiment.system.services.values()
     if not services:
         return "message"
-    needs_packets = len(services) == 1 and any(packet_settings(experiment))
+    needs_packets = len(services) == 1 and not experiment.system.compose and any(packet_settings(experiment))
     default: Transport = "packets" if needs_packets else "streams"
     return next((service.network for service in services if service.network), default)
 

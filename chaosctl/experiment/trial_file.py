@@ -17,6 +17,7 @@ still works after a fix that adds a service.
 from collections.abc import Sequence
 from pathlib import Path
 
+from chaosctl.experiment.compose.services import absolute_compose_files
 from chaosctl.experiment.service import expand_short_form, service_tables, write_short_form
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
@@ -92,6 +93,7 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
         if is_user_file(service.get("kind")):
             service["kind"] = str((file.parent / service["kind"]).resolve())
+    absolute_compose_files(application["system"], file.parent.resolve())
     write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 
     inherited = {key: value for key, value in application.items() if key in INHERITED_TOP_LEVEL_KEYS}

@@ -13,7 +13,13 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.event_types.runner import NotRecovered, NotTried, StepEnded, UnlabelledTraffic
+from chaosctl.analysis.history.event_types.runner import (
+    CallRefused,
+    NotRecovered,
+    NotTried,
+    StepEnded,
+    UnlabelledTraffic,
+)
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import END_OF_TIME
@@ -77,6 +83,7 @@ def untested_notes(recording: Recording) -> Iterator[str]:
 
     for traffic in events_of(recording, UnlabelledTraffic):
         yield printable(f"Not seen: {traffic.why}")
+    yield from (printable(call.why) for call in events_of(recording, CallRefused))
     if steps := events_of(recording, StepEnded):
         # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
         for operation in steps[0].held_back:

@@ -53,8 +53,9 @@ def _require_installed_servers(experiment: Experiment, toml_file: Path) -> None:
             continue
         server_class = load_system(service.kind)
         table = f"{toml_file}: {path_text(system.path_of(name))}"
-        if install_command := server_class.install_command():
-            raise BadInput(f"{table}.kind: {service.subject} is not installed. Run: {install_command}")
+        if install_command := server_class.install_command(only_drivers=service.container is not None):
+            missing = f"the driver for {service.subject}" if service.container else service.subject
+            raise BadInput(f"{table}.kind: {missing} is not installed. Run: {install_command}")
         if problem := server_class.why_too_old_for(service.options):
             raise BadInput(f"{table}.options.{problem} Put the folder of a newer one first in PATH.")
 

@@ -52,6 +52,8 @@ SUBJECT_KEYS: dict[tuple[str, ...], str] = {
     ("system", "roles"): "only patterns have this key. Pass arguments to your own node instead.",
     ("system", "options"): "only patterns have this key. Pass arguments to your own node instead.",
     ("system", "environment"): "needs a service with `start`.",
+    ("system", "skip"): "needs `compose`.",
+    ("system", "allow"): "needs `compose`.",
     ("stepwise",): "needs [system.service].",
     ("expect", "promise"): "needs [system.service].",
 }

@@ -44,6 +44,8 @@ def _check_packet_settings(scope: Scope) -> None:
         if _has_endpoints(scope):
             if path[0] != "faults":  # `check_service_fault` has better advice for faults.
                 scope.diagnostics.add(path, _NEEDS_START, at_key=True)
+        elif experiment.system.compose:
+            scope.diagnostics.add(path, "does not apply to containers. Use a reset with `probability`.", at_key=True)
         elif transport_of(experiment) == "streams":
             problem = 'needs network = "packets" in a service. Use a reset with `probability` for TCP streams.'
             scope.diagnostics.add(path, problem, at_key=True)
@@ -86,6 +88,9 @@ def check_service_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if _has_endpoints(scope) and fault.kind != "command":
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
+
+    if scope.experiment.system.compose and getattr(fault, "disk", "keep") != "keep":
+        scope.diagnostics.add((*path, "disk"), "does not apply to a container, which keeps its files in a crash.")
 
     lacks_amount = fault.kind == "delay" and all(getattr(fault, key, None) is None for key in ("amount", "latency"))
     if lacks_amount and not scope.diagnostics.has_error_at(*path):

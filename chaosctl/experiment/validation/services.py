@@ -1,10 +1,11 @@
 """The scope of services, with the semantic checks of the tables in `[system.services]`.
 
-One of three keys defines a service, and decides which other keys it may have:
+One of four keys defines a service, and decides which other keys it may have:
 
     kind = "etcd"                             # A system that chaosctl knows. It needs no commands or requests.
     start = ["./kvd", "{listen:8080}"]        # The user's program, which chaosctl starts.
     endpoints = ["http://10.0.0.1:8080"]      # The user's program, which already runs.
+    container = { service = "api" }           # A service of a Compose project, which may also have a `kind`.
 
 Clients send a program's `operations`. Either their names fit a standard workload, as `read` and `write` do, or
 `[expect.effects]` says what each one must cause. service_faults.py checks the faults of a service.
@@ -40,7 +41,10 @@ HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "
 HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
 
-ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
+HOST_KEYS = ("start", "folder", "endpoints", "network")
+"""The keys that a container cannot have."""
+
+ONCE_KEYS = ("once", "start", "container", "folder", "environment", "start_timeout")
 """The only keys of a program that runs once, such as a migration."""
 
 RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
@@ -51,11 +55,19 @@ MEMBER_PLACEHOLDERS = ("address", "name", "number")
 
 ENDPOINT_SYNTAX = re.compile(r"https?://[^/?#\s]+")
 
+SERVER_URL_SYNTAX = re.compile(r"[\w+]+://([^/@\[\]]*@)?[\w.-]*(:[0-9]{1,4}|:[1-5][0-9]{4})?(/.*)?")
+
 
 class ServicesScope(Scope):
     """`[system.services]`. Each named service is a role."""
 
-    own_keys = (("system", "environment"), ("stepwise",), ("expect", "promise"))
+    own_keys = (
+        ("system", "environment"),
+        ("system", "skip"),
+        ("system", "allow"),
+        ("stepwise",),
+        ("expect", "promise"),
+    )
     _owner_of_names = "chaosctl sees only the requests of clients to a service. It"  # "... has no message"
 
     def __init__(
@@ -80,7 +92,10 @@ class ServicesScope(Scope):
         _check_promises(self)
         check_stepwise(self)
         system = self.experiment.system
-        if system.environment and not any(service.start for service in system.services.values()):
+        for key in ("skip", "allow"):
+            if getattr(system, key) and not system.compose:
+                self.diagnostics.add(("system", key), SUBJECT_KEYS["system", key], at_key=True)
+        if system.environment and not any(service.start or service.container for service in system.services.values()):
             self.diagnostics.add(("system", "environment"), SUBJECT_KEYS["system", "environment"], at_key=True)
         if len(system.services) != 1 and self.diagnostics.has_error_at("system", "services"):
             return  # Services refer to each other, so one invalid table would cause follow-up errors in the others.
@@ -90,6 +105,7 @@ class ServicesScope(Scope):
             path = ("system", "services", name)
             _check_name(self, name, path)
             _check_fits_other_services(self, service, path)
+            _check_container(self, service, path)
             if service.kind is None:
                 _check_program(self, name)
             else:
@@ -106,7 +122,7 @@ class ServicesScope(Scope):
     def service_placeholders(self) -> tuple[str, ...]:
         system = self.experiment.system
         addresses = []
-        for name in system.replicas() if system.has_named_services else ():
+        for name in system.replicas() if system.has_named_services and not system.compose else ():
             service = system.services[name]
             if not service.kind or self.catalogue.find_system(service.kind):
                 addresses += [f"{name}:{port}" for port in ports_of(service, system, self.catalogue.load_system)]
@@ -117,6 +133,10 @@ class ServicesScope(Scope):
 
 
 # Any service.
+
+
+def is_reserved_name(name: str) -> bool:
+    return name in RESERVED_SERVICE_NAMES or is_client(name)
 
 
 def _check_promises(scope: Scope) -> None:
@@ -134,9 +154,11 @@ def _check_promises(scope: Scope) -> None:
 
 
 def _check_name(scope: Scope, name: str, path: KeyPath) -> None:
-    if name in RESERVED_SERVICE_NAMES or is_client(name):
+    # A placeholder such as {db:5432} cannot have a hyphen, but containers need no placeholders.
+    syntax = r"[A-Za-z][\w-]{0,62}" if scope.experiment.system.compose else r"[A-Za-z]\w{0,39}"
+    if is_reserved_name(name):
         scope.diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
-    elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
+    elif not re.fullmatch(syntax, name, re.ASCII):
         problem = 'is not a valid name. Use letters, digits and "_", such as "mail_worker".'
         scope.diagnostics.add(path, problem, at_key=True)
 
@@ -156,6 +178,21 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
         _reject_keys(scope, service, other_keys, path, "cannot stand beside `once`.")
     elif service.network not in (None, transport := transport_of(experiment)):
         scope.diagnostics.add((*path, "network"), f'is "{transport}" for another service, and all share one network.')
+
+
+def _check_container(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
+    """Check that the keys for containers appear only in a Compose project, and those for other programs never."""
+    system = scope.experiment.system
+    if not system.compose:
+        _reject_keys(scope, service, ("container", "url"), path, "needs `system.compose`.")
+        return
+    _reject_keys(scope, service, HOST_KEYS, path, "does not apply to a container. Change the Compose file instead.")
+    if service.container and not set(service.container.needs) <= system.services.keys():
+        scope.diagnostics.add((*path, "container"), "is set by chaosctl. Remove it.", at_key=True)
+    if service.url and not (service.kind and SERVER_URL_SYNTAX.fullmatch(service.url)):
+        scope.diagnostics.add((*path, "url"), 'must be the URL of a server, such as "postgresql://app:secret@db/shop".')
+    if system.tested_server:
+        scope.diagnostics.add(("system", "compose"), "has only a server. chaosctl needs a program that uses it.")
 
 
 def _node_count_path(scope: Scope, service_path: KeyPath) -> KeyPath:
@@ -271,7 +308,7 @@ def _check_member_template(scope: Scope, template: str, path: KeyPath) -> None:
 
 def _require_start(scope: Scope, service: ServiceTable, path: KeyPath) -> None:
     """Require the keys with which chaosctl starts a program and finds out that it is ready."""
-    if service.start is None:
+    if service.start is None and service.container is None:
         problem = 'is missing. Or name the `kind` of a server, such as "postgresql", or `endpoints` that already run.'
         scope.diagnostics.add((*path, "start"), problem, at_key=True)
     if service.ready is None and (service.operations or service.setup or service.leader):

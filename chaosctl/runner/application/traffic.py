@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import UnlabelledTraffic
+from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic
 from chaosctl.analysis.history.records import MessageRow, MessageStatus
 from chaosctl.experiment.model import SystemTable, is_client
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -58,6 +58,9 @@ class Traffic:
         """Record that one of the user's programs has a connection that does not pass through the proxy."""
         if node not in self._server_kind_of_node:  # Servers have helper processes, such as RabbitMQ's epmd.
             self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
+
+    def saw_refused_call(self, node: str, why: str) -> None:
+        self.journal.event(CallRefused, node=node, why=why)
 
     def saw_client_message(self, sent: MessageInTransit, raw_body: msgspec.Raw) -> None:
         """Announce a client's request or the answer to it, and follow its ID. An answer may bring a second ID.

@@ -61,6 +61,8 @@ class Processes:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore
+        self.on_signal: Callable[[str, int], None] = _ignore
+        """Called with (node, signal) when a fault kills, stops or continues a node."""
         self.slowdown = slowdown
 
         self._timers = Timers(slowdown)
@@ -134,15 +136,18 @@ class Processes:
         """SIGKILL the node's process group, now or as soon as it exists."""
         if node in self._running:
             self._running[node].kill()
+            self.on_signal(node, signal.SIGKILL)
 
     def pause(self, node: str) -> None:
         """SIGSTOP the node and its children, now or as soon as it exists."""
         if node in self._running:
             self._running[node].pause()
+            self.on_signal(node, signal.SIGSTOP)
 
     def resume(self, node: str) -> None:
         if node in self._running:
             self._running[node].resume()
+            self.on_signal(node, signal.SIGCONT)
 
     def deliver(self, node: str, line: bytes) -> bool:
         process = self._running.get(node)

@@ -79,10 +79,17 @@ class Deployment:
     async def start(self) -> None:
         """Start servers and nodes, and return when they are ready. Raises RunError if too many are not."""
         await self.parts.servers.start_all()
-        for nodes in filter(None, self.parts.experiment.system.start_order()):
+        ready_nodes: list[str] = []
+        for nodes in self.parts.experiment.system.start_order():
+            await self._prepare_start(ready_nodes)
             await self.parts.members.start_all(nodes)
             if not self._can_go_on():
                 raise RunError(self._why_not_ready())
+            ready_nodes += nodes
+        await self._prepare_start(ready_nodes)
+
+    async def _prepare_start(self, ready_nodes: list[str]) -> None:
+        """Do what must happen before the next nodes or the clients start."""
 
     def _can_go_on(self) -> bool:
         """Return whether the run continues without the nodes that failed to start."""

@@ -34,6 +34,8 @@ from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.subjects.deployment import Deploy, Deployment, Parts
 from chaosctl.services.adapter.adapter import adapter_command
 from chaosctl.services.adapter.instructions import port_numbers, write_instructions
+from chaosctl.services.containers.project import Containers
+from chaosctl.services.containers.proxy import ContainerProxy
 from chaosctl.services.linux.packets import PacketNetwork
 from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
 from chaosctl.services.linux.small_disk import enter_mount_namespace
@@ -64,7 +66,11 @@ class ServiceDeployment(Deployment):
     async def carry_traffic(self, runtime: "Processes") -> None:
         """Run the carrier. It asks the router's network about all traffic, and reports connections that bypass it."""
         report = self.parts.journal.beyond_network_faults
+        runtime.on_signal = self._carrier.repeat_signal
         await self._carrier.carry(self._router.network, runtime, runtime.root_pids, report, self._router.labeller)
+
+    async def _prepare_start(self, ready_nodes: list[str]) -> None:
+        await self._carrier.prepare_start(ready_nodes)
 
     def _can_go_on(self) -> bool:
         """Require every node: a service that does not start is an error in the file, and no finding."""
@@ -205,17 +211,23 @@ def install_services(
     deployment_class = EffectsDeployment if experiment.expect.effects else ServiceDeployment
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
-        _make_carrier(experiment, system_class, seed) as carrier,
+        _make_carrier(experiment, system_class, seed, data_folders) as carrier,
     ):
         write_instructions(experiment, carrier, data_folders)
         yield partial(deployment_class, carrier=carrier, why_no_power_cut=why_not)
 
 
-def _make_carrier(experiment: Experiment, system_class: type[System], seed: int) -> TcpProxy | PacketNetwork:
+def _make_carrier(
+    experiment: Experiment, system_class: type[System], seed: int, data_folders: dict[str, Path]
+) -> TcpProxy | PacketNetwork:
     """Return what passes the traffic between the nodes, as the services' `network` says."""
     system = experiment.system
     nodes = tuple(system.node_names())
     ports = port_numbers(system)
+    if system.compose:
+        # The project's folder may have the results in it, and a container may get a copy of that folder.
+        results_folders = [folder for folder in data_folders[nodes[0]].resolve().parents if folder.name == "results"]
+        return ContainerProxy(system, ports, Containers(system, results_folders))
     if transport_of(experiment) == "packets":
         return PacketNetwork(nodes, ports, experiment.network, seed)
     # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.

@@ -17,6 +17,7 @@ from chaosctl.runner.subjects.deployment import Deploy
 from chaosctl.runner.subjects.subject import Subject
 from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.runner.workloads.workload import Workload
+from chaosctl.services.containers.engine import connect_to_engine
 from chaosctl.services.servers.system import LEADER_EVENTS, System, load_system
 from chaosctl.support.text import shell_argument
 
@@ -55,6 +56,10 @@ class ServicesSubject(Subject):
 
     def node_timeouts(self) -> list[TimeLimit]:
         return [TimeLimit(self.system_class.failure_timeout_s, "")]
+
+    def check_machine(self) -> None:
+        if self.experiment.system.compose:
+            connect_to_engine().close()
 
     def why_not_simulated(self, file: Path) -> str:
         if self.experiment.system.has_named_programs:

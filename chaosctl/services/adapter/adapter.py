@@ -68,6 +68,9 @@ def main() -> None:
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
         programs.start(commands, driver.system)
+        if driver.container:
+            driver.container.forward_ports()
+            programs.send_sigterm = driver.container.terminate
         _wait_until_ready(driver, instructions.start_timeout, needs_setup=is_first_start)
         if can_lose_power(data_folder) and is_first_start:
             sync_disk(data_folder)  # A power cut must not undo the initial setup.

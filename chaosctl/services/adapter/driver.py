@@ -27,6 +27,7 @@ import msgspec
 from chaosctl.experiment.placeholders import as_literal
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
 from chaosctl.services.servers.system import LEADER_EVENTS, Indeterminate, Refused, ServerNode, System, load_system
@@ -118,6 +119,7 @@ class SystemDriver:
         self._idle_probe_clients: list[Client] = []
         self._lock = threading.Lock()
         self._abort = abort
+        self.container = AttachedContainer(node.container, node.listening, abort) if node.container else None
         is_description = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
         self._user_file = inspect.getfile(system_class) if is_description else None
         with self._classifying_errors(system_class.__init__, always_abort=True):
@@ -127,6 +129,8 @@ class SystemDriver:
 
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
+        if self.container:
+            return [self.container.start_command()]
         commands = []
         with self._classifying_errors(self.system.start, always_abort=True):
             for program, *arguments in self.system.start():
@@ -152,7 +156,9 @@ class SystemDriver:
             is_ready = self._call_with_client(self._idle_probe_clients, self.system.is_ready)
         except (Refused, Indeterminate) as error:
             return str(error) or type(error).__name__
-        return None if is_ready else "is_ready did not return True"
+        if not is_ready:
+            return "is_ready did not return True"
+        return self.container.why_unhealthy() if self.container else None
 
     # Using the node
 

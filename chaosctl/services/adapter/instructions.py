@@ -62,6 +62,7 @@ def _server_nodes(system: SystemTable, name: str, carrier: Carrier, data_folders
             folder=str(data_folders[node].absolute()),
             listening={port: carrier.port_mappings[node, port].inside for port in ports},
             addresses=addresses,
+            container=carrier.container_of(node),
         )
         for node in replicas
     ]
@@ -110,7 +111,7 @@ def _program_options(system: SystemTable, service_name: str) -> dict[str, object
     copied_keys = {"start", "folder", "member", "headers", "ca_file", "tls_name"}
     return service.model_dump(include=copied_keys, exclude_none=True) | {
         "table": ".".join(system.path_of(service_name)),
-        "environment": system.environment | service.environment,
+        "environment": {} if service.container else system.environment | service.environment,
         "operations": {operation: _request_options(request) for operation, request in service.operations.items()},
         "login": _request_options(service.login) if service.login else None,
         "leader": _request_options(service.leader) if service.leader else None,
@@ -123,10 +124,10 @@ def _once_programs(system: SystemTable, data_folders: dict[str, Path]) -> OncePr
     """Return the programs that run to their end before the others start, such as migrations, if there are any."""
     commands = []
     for name, service in system.services.items():
-        if service.once:
+        if service.once and service.start:
             command = Command(
                 name=name,
-                words=service.start or [],
+                words=service.start,
                 folder=service.folder,
                 environment=system.environment | service.environment,
                 timeout_s=service.start_timeout,

@@ -67,8 +67,8 @@ class Program(HttpService):
 
     Options = ProgramOptions
     options: ProgramOptions
-    _started_s: float
-    """When `start` returned the program's command, on the monotonic clock."""
+    _first_asked_s: float | None = None
+    """When `is_ready` was first called, on the monotonic clock. The program had just started then."""
 
     # Starting the node
 
@@ -76,15 +76,16 @@ class Program(HttpService):
         """Return the command of the program, after the `once` programs have ended. Raises Refused if one fails."""
         if self.options.once:
             self.options.once.run_or_await(self.node.name, self._node_values)
-        self._started_s = time.monotonic()
         return super().start()
 
     def is_ready(self, session: HttpSession) -> bool:
         """Ask `ready`. A program without it is ready when it listens or connects."""
         if self.options.ready:
             return super().is_ready(session)
-        running_s = time.monotonic() - self._started_s
-        return has_tcp_socket(descendants(os.getpid())) or running_s > MAX_SILENT_START_S
+        self._first_asked_s = self._first_asked_s or time.monotonic()
+        container = self.node.container
+        has_socket = container.has_tcp_socket() if container else has_tcp_socket(descendants(os.getpid()))
+        return has_socket or time.monotonic() - self._first_asked_s > MAX_SILENT_START_S
 
     # Queries
 
@@ -99,7 +100,7 @@ class Program(HttpService):
     def _query_command(self, words: list[str]) -> list[object]:
         command = Command(
             name=words[0],
-            words=words,
+            words=self.node.container.command_inside(*words) if self.node.container else words,
             folder=self.options.folder,
             environment=self.options.environment,
             timeout_s=MAX_QUERY_S,

@@ -42,6 +42,7 @@ class ServicePrograms:
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         self._processes: list[Process] = []
         self._is_terminating = False
+        self.send_sigterm: Callable[[], None] = self._terminate_processes
 
     def start(self, commands: list[list[str]], system: System) -> None:
         """Start the programs, in the folder and with the environment that the system asks for."""
@@ -53,8 +54,7 @@ class ServicePrograms:
         """Stop the programs in the background, like a container: SIGTERM, then SIGKILL for any remaining children."""
 
         def stop_all() -> None:
-            for process in self._processes:
-                process.terminate()
+            self.send_sigterm()
             for process in self._processes:
                 process.wait()
             _kill_descendants()
@@ -63,13 +63,17 @@ class ServicePrograms:
         self._is_terminating = True
         threading.Thread(target=stop_all, daemon=True).start()
 
+    def _terminate_processes(self) -> None:
+        for process in self._processes:
+            process.terminate()
+
     def _exit_when_ended(self, process: Process) -> None:
         """Exit when a program ends on its own, so that the runner sees the node exit."""
         status = process.wait()
         if self._is_terminating:
             return
         cause = f"by signal {-status}" if status < 0 else f"with status {status}"
-        advice = "; it must stay in the foreground" if status == 0 else ""
+        advice = "; it must stay in the foreground, or have `once = true`" if status == 0 else ""
         exit_adapter(f"the service ended {cause}{advice}", 1 if status < 0 else status, prefix=SERVICE_EXIT_PREFIX)
 
 

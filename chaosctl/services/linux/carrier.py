@@ -1,22 +1,36 @@
 """What a carrier needs from the runner. A carrier moves the traffic between real programs, and applies faults to it.
 
-There are two: `TcpProxy` forwards byte streams, and `PacketNetwork` forwards IP packets. The runner passes the same
-arguments to the `carry` method of either. They are declared here, because this package cannot import the runner.
+There are two: `TcpProxy` forwards byte streams, also for containers, and `PacketNetwork` forwards IP packets. The
+runner passes the same arguments to `carry` of either. They are declared here, because this package cannot import it.
 
 A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". An experiment can aim
 a fault at a label, or start a fault when such a message passes. Only `TcpProxy` uses labels.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.services.containers.container import Container
 
 RootPids = Callable[[], Mapping[str, int]]
 """Returns the pid at the root of each node's process tree. It changes when a node restarts."""
 
 ReportProblem = Callable[[str, str], None]
 """Takes a node, and a sentence that says why faults did not affect its connections as the experiment demands."""
+
+
+class Carrier:
+    """What a carrier does beside `carry` if the programs in its network are containers. Others need nothing of it."""
+
+    def container_of(self, node: str) -> Container | None:  # noqa: ARG002 - for subclasses.
+        return None
+
+    async def prepare_start(self, ready_nodes: Collection[str]) -> None:
+        """Called before each group of nodes first starts, and after the last one. Raises RunError."""
+
+    def repeat_signal(self, node: str, number: int) -> None:
+        """Pass on a SIGKILL, SIGSTOP or SIGCONT that the processes of a node have got."""
 
 
 class Clock(Protocol):
@@ -35,6 +49,9 @@ class Labeller(Protocol):
 
     def saw_bypass(self, node: str, address: str) -> None:
         """Note that a node is connected to a server outside the experiment. No fault can affect that connection."""
+
+    def saw_refused_call(self, node: str, why: str) -> None:
+        """Note that a node tried to reach an address outside the experiment, and that the carrier refused that."""
 
 
 class LabelledConnection(Protocol):

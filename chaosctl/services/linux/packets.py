@@ -20,7 +20,7 @@ from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA, Network
 from chaosctl.services.linux import switch
-from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
+from chaosctl.services.linux.carrier import Carrier, Clock, Labeller, ReportProblem, RootPids
 from chaosctl.services.linux.namespaces import node_ip_address
 from chaosctl.services.linux.ports import PortMapping
 from chaosctl.services.linux.programs import python_command
@@ -50,7 +50,7 @@ SWITCH_EXITED_MESSAGE = (
 )
 
 
-class PacketNetwork:
+class PacketNetwork(Carrier):
     """A context manager that owns the switch process and the nodes' namespaces.
 
     Every node has the ports `port_numbers`.

@@ -81,7 +81,7 @@ class _Flag(Enum):
     """No flag of TCP: the server forgets the connection at this point of the stream."""
 
 
-_Segment = bytes | _Flag
+Segment = bytes | _Flag
 
 
 @dataclass
@@ -99,7 +99,7 @@ class _Part:
 class _InFlight(NamedTuple):
     """A segment on its way, and the messages that end in it."""
 
-    segment: _Segment
+    segment: Segment
     due_ns: int
     messages: Sequence[LabelledMessage]
 
@@ -149,7 +149,7 @@ class Endpoint:
             self._note_broken(error)
             return b""
 
-    async def send(self, segment: _Segment) -> None:
+    async def send(self, segment: Segment) -> None:
         """Send data or a half-close. If this side has gone, what it wrote before can still be received."""
         try:
             if isinstance(segment, bytes):
@@ -345,12 +345,12 @@ class Pipe:
                         await self._context.sleep(TURN_NS // 4)
         return size
 
-    async def _transmit(self, segment: _Segment, messages: Sequence[LabelledMessage] = (), delay_ns: int = 0) -> None:
+    async def _transmit(self, segment: Segment, messages: Sequence[LabelledMessage] = (), delay_ns: int = 0) -> None:
         self._in_flight_bytes += _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
         due_ns = await self._send_into_network(segment, messages) + delay_ns
         self._send_channel.send_nowait(_InFlight(segment, due_ns, messages))
 
-    async def _send_into_network(self, segment: _Segment, messages: Sequence[LabelledMessage] = ()) -> int:
+    async def _send_into_network(self, segment: Segment, messages: Sequence[LabelledMessage] = ()) -> int:
         """Send a segment until no partition stops it, and return when it arrives. Adds its faults to `messages`."""
         transits = self._describe_on_each_link(segment)
         while True:
@@ -368,7 +368,7 @@ class Pipe:
                 return max(delivery.deliver_at[0] for delivery in deliveries)
             await self._context.sleep(RETRANSMIT_NS)
 
-    async def _wait_for_arrival(self, segment: _Segment, due_ns: int) -> None:
+    async def _wait_for_arrival(self, segment: Segment, due_ns: int) -> None:
         """Wait until a segment has arrived; one that meets a partition on its way is sent again."""
         if due_ns > self._clock.now_ns():
             await self._clock.sleep_until(due_ns)
@@ -389,7 +389,7 @@ class Pipe:
     def _is_partitioned(self) -> bool:
         return any(self._network.blocking_fault(transit) is not None for transit in self._describe_on_each_link(b""))
 
-    def _describe_on_each_link(self, segment: _Segment) -> list[MessageInTransit]:
+    def _describe_on_each_link(self, segment: Segment) -> list[MessageInTransit]:
         size = _data_bytes(segment)
         return [
             MessageInTransit(id=0, source=source, dest=dest, type=TCP_DATA, size=size)
@@ -409,5 +409,5 @@ async def forward(requests: Pipe, responses: Pipe) -> None:
         nursery.cancel_scope.cancel()
 
 
-def _data_bytes(segment: _Segment) -> int:
+def _data_bytes(segment: Segment) -> int:
     return len(segment) if isinstance(segment, bytes) else 0

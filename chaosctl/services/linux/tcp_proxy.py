@@ -25,7 +25,7 @@ import trio
 
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA, Network
-from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
+from chaosctl.services.linux.carrier import Carrier, Clock, Labeller, ReportProblem, RootPids
 from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.outside_connections import OutsideConnections
 from chaosctl.services.linux.ports import Address, PortMapping, PortReservations
@@ -53,7 +53,7 @@ class _ProxyPort:
     listener: socket.socket
 
 
-class TcpProxy:
+class TcpProxy(Carrier):
     """A context manager that gives every node the ports `port_numbers`, and holds them for the whole run.
 
     With `is_private`, nodes and proxy get a network that other users cannot reach, if the machine permits that.
@@ -138,26 +138,30 @@ class TcpProxy:
 
         with upstream:
             server = Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
-            labels = context.labeller.open(client.nodes, port.node) if context.labeller else None
-            requests = Pipe(context, client, server, labels, from_client=True)
-            responses = Pipe(context, server, client, labels, from_client=False)
-            is_broken = False
-            try:
-                # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
-                await requests.handshake()
-                await server.stream.socket.connect((HOST, port.inside_port))
-                self._server_by_client[client] = server
-                await forward(requests, responses)
-            except* OSError:
-                is_broken = True
-            self._server_by_client.pop(client, None)
-            if labels is not None:
-                labels.close()
-            if is_broken:
-                half_open_pipe = requests if server.has_forgotten.is_set() else responses
-                await half_open_pipe.wait_while_half_open(self._has_keep_alive)
-                client.reset()
-                server.reset()
+            await self._forward(client, server, Address(HOST, port.inside_port), context)
+
+    async def _forward(self, client: Endpoint, server: Endpoint, address: Address, context: ProxyContext) -> None:
+        """Connect the server's endpoint to an address, and forward both directions with the faults of their link."""
+        labels = context.labeller.open(client.nodes, server.nodes[0]) if context.labeller else None
+        requests = Pipe(context, client, server, labels, from_client=True)
+        responses = Pipe(context, server, client, labels, from_client=False)
+        is_broken = False
+        try:
+            # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
+            await requests.handshake()
+            await server.stream.socket.connect(address)
+            self._server_by_client[client] = server
+            await forward(requests, responses)
+        except* OSError:
+            is_broken = True
+        self._server_by_client.pop(client, None)
+        if labels is not None:
+            labels.close()
+        if is_broken:
+            half_open_pipe = requests if server.has_forgotten.is_set() else responses
+            await half_open_pipe.wait_while_half_open(self._has_keep_alive)
+            client.reset()
+            server.reset()
 
     def _forget_connections(self, effect: Effect) -> None:
         """Make the servers forget the open connections that an effect selects."""

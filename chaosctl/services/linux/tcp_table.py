@@ -9,7 +9,7 @@ A socket that listens at 127.0.0.1:8080 and has the inode 4711 looks like this:
 import struct
 from collections.abc import Collection, Container, Iterable, Iterator
 from contextlib import suppress
-from ipaddress import IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import NamedTuple
 
@@ -26,6 +26,7 @@ HEX_DIGITS_PER_WORD = 8
 class TcpSocket(NamedTuple):
     """One row of the table."""
 
+    local_host_hex: str
     local_port: int
     remote_host_hex: str
     remote_port: int
@@ -36,16 +37,10 @@ class TcpSocket(NamedTuple):
     """A process that has the socket open has a link to "socket:[inode]" in /proc/pid/fd."""
 
     def remote_host(self) -> str:
-        """Return the peer's IP address. The table has it as 32-bit words in the machine's byte order."""
-        packed = b""
-        for start in range(0, len(self.remote_host_hex), HEX_DIGITS_PER_WORD):
-            word = self.remote_host_hex[start : start + HEX_DIGITS_PER_WORD]
-            packed += struct.pack("=I", int(word, 16))
+        return str(_decode_host(self.remote_host_hex))
 
-        address = ip_address(packed)
-        if isinstance(address, IPv6Address) and address.ipv4_mapped:
-            return str(address.ipv4_mapped)
-        return str(address)
+    def is_on_loopback(self) -> bool:
+        return _decode_host(self.local_host_hex).is_loopback
 
 
 def read_tcp_table(pid: int | None = None) -> bytes:
@@ -62,9 +57,10 @@ def parse_tcp_table(table: bytes, states: Container[int] = ALL_STATES) -> Iterat
         is_heading = not inode.isdecimal()
         if is_heading or int(state, 16) not in states:
             continue
-        _local_host, local_port = local.split(":")
+        local_host, local_port = local.split(":")
         remote_host, remote_port = remote.split(":")
         yield TcpSocket(
+            local_host_hex=local_host,
             local_port=int(local_port, 16),
             remote_host_hex=remote_host,
             remote_port=int(remote_port, 16),
@@ -89,3 +85,13 @@ def has_tcp_socket(pids: Iterable[int]) -> bool:
             if any(str(descriptor.readlink()) in socket_links for descriptor in descriptors):
                 return True
     return False
+
+
+def _decode_host(digits: str) -> IPv4Address | IPv6Address:
+    """Return an IP address of the table, which has it as 32-bit words in the machine's byte order."""
+    packed = b""
+    for start in range(0, len(digits), HEX_DIGITS_PER_WORD):
+        packed += struct.pack("=I", int(digits[start : start + HEX_DIGITS_PER_WORD], 16))
+
+    address = ip_address(packed)
+    return address.ipv4_mapped or address if isinstance(address, IPv6Address) else address

@@ -6,6 +6,7 @@ P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses up
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.linux.users import current_user, initialize_data_folder, run_as
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, SqlSystem, WriteKind
@@ -100,11 +101,13 @@ class MariaDb(SqlSystem):
         import pymysql  # noqa: PLC0415 - an optional dependency.
 
         host, port = self.node.listen_address(PORT)
+        login = self.node.login or Login(APP_NAME, database=APP_NAME)
         return pymysql.connect(
             host=host,
             port=port,
-            user=APP_NAME,
-            database=APP_NAME,
+            user=login.user,
+            password=login.password,
+            database=login.database or None,
             connect_timeout=2,
             read_timeout=self.timeout,
             write_timeout=self.timeout,

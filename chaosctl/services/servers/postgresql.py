@@ -183,6 +183,9 @@ class PostgreSql(SqlSystem):
         """Return a connection to the primary, wherever it is."""
         import psycopg  # noqa: PLC0415 - an optional dependency.
 
+        if login := self.node.login:
+            conninfo = _conninfo(self.node.listen(PORT))
+            return psycopg.connect(conninfo, user=login.user, password=login.password, dbname=login.database)
         client = psycopg.connect(self._primary_conninfo())
         if random.random() < self.options.local_commits:
             client.execute("SET synchronous_commit = local")
@@ -200,6 +203,8 @@ class PostgreSql(SqlSystem):
 
     def is_ready(self, client: "Connection") -> bool:  # noqa: ARG002 - `client` may lead to another node.
         """Return whether this node is the primary or follows it."""
+        if self.node.login:
+            return True  # It has admitted the client.
         return self._local_state().timeline > 0  # A standby without a primary reports 0.
 
     def term_led(self, client: "Connection") -> int | None:  # noqa: ARG002 - as above.

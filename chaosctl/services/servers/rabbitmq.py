@@ -13,6 +13,7 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueueQuery
@@ -137,8 +138,12 @@ class RabbitMq(System):
         """Return a channel on which this node confirms messages."""
         from amqp import Connection  # noqa: PLC0415 - an optional dependency.
 
+        login = self.node.login or Login("guest", "guest", "/")
         connection = Connection(
             self.node.listen(CLIENT_PORT),
+            userid=login.user,
+            password=login.password,
+            virtual_host=login.database,
             connect_timeout=self.timeout,
             read_timeout=self.timeout,
             write_timeout=self.timeout,

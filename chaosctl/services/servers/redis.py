@@ -7,6 +7,7 @@ writes before it answers, and syncs every second or every time (Redis manual, "R
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
+from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.pattern import BrokerSync
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import RedisQuery
@@ -70,7 +71,10 @@ class Redis(System):
         from redis import Connection  # noqa: PLC0415 - an optional dependency.
 
         host, port = self.node.listen_address(PORT)
-        client = Connection(host=host, port=port, socket_timeout=self.timeout)
+        login = self.node.login or Login()
+        client = Connection(
+            host=host, port=port, username=login.user, password=login.password, socket_timeout=self.timeout
+        )
         client.connect()
         return client
 

@@ -27,11 +27,14 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.messages import ErrorCode
+from chaosctl.services.containers.container import Container
 from chaosctl.services.linux.ports import Address, split_address
 from chaosctl.services.linux.programs import find_program, parse_version
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput
+from chaosctl.support.masking import expand
 from chaosctl.support.registry import load, load_user_object
 from chaosctl.support.user_code import activate_file, is_user_file
 
@@ -84,6 +87,14 @@ class ServerNode(msgspec.Struct, frozen=True):
     """Random, the same on all nodes, and masked in results. Empty beside an application, whose programs need none."""
     is_tested: bool = True
     """False beside an application. The server should then start empty, and keep all writes that it acknowledges."""
+    container: Container | None = None
+    """Set if the node belongs to a Compose project. `System.start` is then not called."""
+
+    @property
+    def login(self) -> Login | None:
+        """How to log in to a server that chaosctl has not set up itself, with the password. None for any other."""
+        login = self.container.login if self.container else None
+        return login and msgspec.structs.replace(login, password=expand(login.password))
 
     @property
     def peers(self) -> list[str]:
@@ -222,12 +233,12 @@ class System:
         return ""
 
     @classmethod
-    def install_command(cls) -> str | None:
+    def install_command(cls, *, only_drivers: bool = False) -> str | None:
         """Return the shell command that installs the missing programs and drivers, or None if nothing is missing."""
         packages = [package for program, package in cls.programs.items() if not find_program(program)]
         requirements = [requirement for module, requirement in cls.drivers.items() if not _can_import(module)]
         commands = []
-        if packages:
+        if packages and not only_drivers:
             commands.append("apt-get install " + " ".join(dict.fromkeys(packages)))
         if requirements:
             commands.append("pip install " + " ".join(dict.fromkeys(requirements)))

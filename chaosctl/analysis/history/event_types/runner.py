@@ -105,6 +105,13 @@ class UnlabelledTraffic(RunnerEvent):
     """A sentence for the user."""
 
 
+class CallRefused(RunnerEvent):
+    """A container called an address outside its project, and chaosctl refused the connection."""
+
+    why: str
+    """A sentence for the user, with the address."""
+
+
 # Recovery. A *stepwise* run injects its faults one at a time, and waits after each until the system serves again.
 
 

@@ -75,7 +75,7 @@ class HttpService(System):
         response = session.get_ready_url(self._node_values)
         # The setup may begin once the service answers. A demand to log in is such an answer, and we cannot log in
         # first, because the setup may be what creates the account.
-        if not response.is_2xx and response.status not in LOGIN_REQUIRED_STATUSES:
+        if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
 
         for index in range(self._completed_setup_requests, len(self.options.setup)):
@@ -83,16 +83,21 @@ class HttpService(System):
             self._completed_setup_requests += 1
 
     def is_ready(self, session: HttpSession) -> bool:
-        """Return True if `ready` answers 2xx. Raises Refused with any other answer."""
+        """Return True if `ready` answers that the node can serve. Raises Refused with any other answer."""
         response = session.get_ready_url(self._node_values)
         if self._should_log_in(response):
             response = session.get_ready_url(session.logged_in_values())
         # Close our idle connection. A single-threaded server would otherwise serve only that, and not its peers, which
         # may need it in order to start.
         session.close()
-        if not response.is_2xx:
+        if not self._shows_readiness(response):
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
         return True
+
+    def _shows_readiness(self, response: Response) -> bool:
+        """Return whether `ready` has answered 2xx. If it names no page, a redirect or "not found" will do too."""
+        names_page = not self.options.ready.endswith("}")
+        return response.is_2xx or (not names_page and response.status < HTTPStatus.INTERNAL_SERVER_ERROR)
 
     def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
         response = session.send(request, self._node_values)

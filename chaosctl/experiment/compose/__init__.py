@@ -1,0 +1,5 @@
+"""`[system] compose = "compose.yaml"`: takes the services of an experiment from a Compose project.
+
+project.py reads the project, servers.py recognises its databases and brokers, and services.py fills in
+`[system.services]`. None of this needs a running engine. `services/containers/` starts the containers.
+"""

@@ -1,0 +1,177 @@
+"""Reads a Compose project, in the form that `docker compose config` prints.
+
+Compose itself merges the files, fills in variables, reads each `env_file`, selects the profiles and makes paths
+absolute. The result has the project's secrets, so it stays in memory.
+"""
+
+import json
+import os
+import re
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.support.errors import BadInput, MissingRequirement
+
+DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+"""The files that Compose finds by itself, in its order."""
+
+CONFIG_TIMEOUT_S = 60
+
+MAX_QUOTED_FILE_BYTES = 64 * 1024
+"""We read secrets and settings from mounted files. A larger file is neither."""
+
+Settings = dict[str, Any]
+"""A part of a Compose file, under Compose's keys."""
+
+
+class Mount(msgspec.Struct, frozen=True):
+    """A file or folder that a container gets from this machine: a bind mount, a secret or a config."""
+
+    source: Path
+    target: Path
+    is_writable: bool = False
+    content: str | None = None
+    """For a secret or a config that has no file. `source` is then only a name."""
+
+
+class ComposeService(msgspec.Struct, frozen=True):
+    """One service of the project."""
+
+    name: str
+    settings: Settings
+    mounts: list[Mount]
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {name: value for name, value in self.settings.get("environment", {}).items() if value is not None}
+
+    @property
+    def command(self) -> list[str]:
+        """The words of `entrypoint` and `command`. Empty if the image's own command applies."""
+        return [*(self.settings.get("entrypoint") or ()), *(self.settings.get("command") or ())]
+
+    @property
+    def replicas(self) -> int:
+        count: int = self.settings.get("deploy", {}).get("replicas", self.settings.get("scale", 1))
+        return count
+
+    @property
+    def conditions(self) -> dict[str, str]:
+        """For each service in `depends_on`, what this one waits for, such as "service_healthy"."""
+        return {name: dependency["condition"] for name, dependency in self.settings.get("depends_on", {}).items()}
+
+    @property
+    def published_ports(self) -> list[int]:
+        """The TCP ports in `ports`, by their numbers inside the container."""
+        ports = [port["target"] for port in self.settings.get("ports", ()) if port.get("protocol", "tcp") == "tcp"]
+        return list(dict.fromkeys(ports))
+
+    @property
+    def host_names(self) -> list[str]:
+        """The names under which other containers reach this one."""
+        names = [self.name, self.settings.get("container_name"), self.settings.get("hostname")]
+        for network in self.settings.get("networks", {}).values():
+            names += (network or {}).get("aliases", ())
+        return list(dict.fromkeys(filter(None, names)))
+
+    @property
+    def fixed_addresses(self) -> list[str]:
+        networks = self.settings.get("networks", {}).values()
+        return [network["ipv4_address"] for network in networks if network and "ipv4_address" in network]
+
+    def variable(self, *names: str) -> str:
+        """Return the first of these variables that is set, or "". NAME_FILE may name a file with the value."""
+        environment = self.environment
+        for name in names:
+            if value := environment.get(name) or self.read_mounted_file(environment.get(f"{name}_FILE", "")).strip():
+                return value
+        return ""
+
+    def read_mounted_file(self, path_in_container: str) -> str:
+        """Return the text of a file that the container gets from this machine, or "" if it is no such file."""
+        path = Path(path_in_container)
+        for mount in sorted(self.mounts, key=lambda mount: mount.target, reverse=True):  # The innermost comes first.
+            if path.is_relative_to(mount.target):
+                return mount.content or _read_small_file(mount.source / path.relative_to(mount.target))
+        return ""
+
+
+class ComposeProject(msgspec.Struct, frozen=True):
+    """The services that `docker compose up` would start, and the rest of the file."""
+
+    services: dict[str, ComposeService]
+    settings: Settings
+
+
+def find_compose_file(folder: Path) -> Path | None:
+    """Return the file that Compose would use in a folder, if there is one."""
+    return next((folder / name for name in DEFAULT_FILES if (folder / name).is_file()), None)
+
+
+def read_project(files: Sequence[Path], variables: Mapping[str, str]) -> ComposeProject:
+    """Have Compose read its files, with more environment variables. Raises BadInput or MissingRequirement."""
+    if len(files) == 1 and files[0].name in DEFAULT_FILES:  # `docker compose up` would also read its override file.
+        overrides = [files[0].with_suffix(f".override{suffix}") for suffix in (".yaml", ".yml")]
+        files = [*files, *[file for file in overrides if file.is_file()][:1]]
+    # Compose writes each dollar sign twice, so that its output is a valid file again.
+    settings = json.loads(_run_config(files, variables, "--format", "json").replace("$$", "$"))
+
+    for definition in (*settings.get("secrets", {}).values(), *settings.get("configs", {}).values()):
+        if name := definition.get("environment"):  # The variable may come from the project's .env file.
+            value = re.search(rf"^{re.escape(name)}=(.*)", _run_config(files, variables, "--environment"), re.MULTILINE)
+            definition["content"] = {**os.environ, **variables}.get(name, value[1] if value else "")
+
+    services = {
+        name: ComposeService(name, service, list(_mounts(service, settings)))
+        for name, service in settings.pop("services", {}).items()
+    }
+    return ComposeProject({name: service for name, service in services.items() if service.replicas}, settings)
+
+
+def _run_config(files: Sequence[Path], variables: Mapping[str, str], *arguments: str) -> str:
+    command = ["docker", "compose", *(f"--file={file}" for file in files), "config", *arguments]
+    environment = {**os.environ, **variables}
+    try:
+        result = subprocess.run(
+            command, env=environment, capture_output=True, text=True, timeout=CONFIG_TIMEOUT_S, check=False
+        )
+    except FileNotFoundError:
+        raise MissingRequirement(f"{files[0]}: needs Docker with Compose, but `docker` is not installed.") from None
+    except subprocess.TimeoutExpired:
+        raise BadInput(f"{files[0]}: Compose did not read it within {CONFIG_TIMEOUT_S} s.") from None
+    if result.returncode == 0:
+        return result.stdout
+
+    if subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode:
+        raise MissingRequirement(f"{files[0]}: needs `docker compose`. Install Docker's plugin docker-compose-plugin.")
+    errors = [line for line in result.stderr.splitlines() if "level=warning" not in line]
+    raise BadInput(f"{files[0]}: Compose cannot read it: {' '.join(errors).strip()}")
+
+
+def _mounts(service: Settings, project: Settings) -> Iterator[Mount]:
+    for volume in service.get("volumes", ()):
+        if volume["type"] == "bind":
+            source = Path(os.path.realpath(volume["source"]))
+            yield Mount(source, Path(volume["target"]), is_writable=not volume.get("read_only"))
+
+    for key, default_folder in (("secrets", "/run/secrets"), ("configs", "/")):
+        for use in service.get(key, ()):
+            name = use["source"]
+            definition = project[key][name]
+            target = Path(default_folder, use.get("target") or name)
+            if "file" in definition:
+                yield Mount(Path(os.path.realpath(definition["file"])), target)
+            else:
+                yield Mount(Path("/", key, name), target, content=definition.get("content", ""))
+
+
+def _read_small_file(file: Path) -> str:
+    try:
+        is_small = file.is_file() and file.stat().st_size <= MAX_QUOTED_FILE_BYTES
+        return file.read_text(errors="replace") if is_small else ""
+    except OSError:
+        return ""

@@ -1,0 +1,175 @@
+"""Recognises the databases and brokers of a Compose project, and finds out how to log in to them.
+
+A service is a server if its image, its port, or a URL in another service says so:
+
+    db:
+      image: postgis/postgis:16                                 # By the image.
+      ports: ["5433:5432"]                                      # By the port.
+    api:
+      environment: {DATABASE_URL: "postgres://shop:x@db/shop"}  # By the URL, which also has the login.
+
+Without such a URL, the login comes from the variables that the official and Bitnami's images document.
+"""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import SplitResult, unquote, urlsplit
+
+import msgspec
+
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService
+
+
+class Login(msgspec.Struct, frozen=True):
+    """How a client logs in to a server that the user has set up."""
+
+    user: str = ""
+    password: str = ""
+    database: str = ""
+    """For RabbitMQ, the virtual host."""
+
+
+class ServerImage(NamedTuple):
+    """What the images of one kind of server have in common."""
+
+    names: str
+    """A pattern for the name of the image, without its owner and its tag."""
+    programs: str
+    """A pattern for the server's program. With another command, the image only provides a client such as psql."""
+    schemes: str
+    """A pattern for the start of its URLs."""
+    port: int
+    data_folders: tuple[str, ...]
+
+
+SERVER_IMAGES = {
+    "postgresql": ServerImage(
+        "postgres|postgresql|postgis|pgvector|pgvecto-rs|timescaledb(-ha)?|pgautoupgrade",
+        "postgres",
+        "postgres",
+        5432,
+        ("/var/lib/postgresql", "/bitnami", "/home/postgres/pgdata"),
+    ),
+    "mariadb": ServerImage(
+        "mariadb|mysql|mysql-server|percona|percona-server",
+        "mariadbd|mysqld",
+        "mysql|mariadb",
+        3306,
+        ("/var/lib/mysql", "/bitnami"),
+    ),
+    "redis": ServerImage(
+        "redis|valkey|keydb|redis-stack|redis-stack-server",
+        "(redis|valkey|keydb|redis-stack)-server",
+        "redis|valkey",
+        6379,
+        ("/data", "/bitnami"),
+    ),
+    "rabbitmq": ServerImage("rabbitmq", "rabbitmq-server", "amqp|pyamqp", 5672, ("/var/lib/rabbitmq", "/bitnami")),
+}
+"""By the `kind` of the server."""
+
+_URL = re.compile(r"[a-z][a-z0-9+]*://[^\s,;'\"]+")
+
+
+def kind_of(service: ComposeService, project: ComposeProject) -> str | None:
+    """Return the kind of server that a service is, or None if it is a program."""
+    image_name = re.split("[:@]", service.settings.get("image", "").rpartition("/")[2])[0]
+    exposed_ports = [str(port).removesuffix("/tcp") for port in service.settings.get("expose", ())]
+    for kind, image in SERVER_IMAGES.items():
+        has_image = re.fullmatch(image.names, image_name) and _runs_server(service, image)
+        has_port = image.port in service.published_ports or str(image.port) in exposed_ports
+        if has_image or has_port or any(_urls_of(service, project, image)):
+            return kind
+    return None
+
+
+def access_to(service: ComposeService, project: ComposeProject, kind: str, url: str | None) -> tuple[int | None, Login]:
+    """Return the port of a server, or None for its usual one, and the login.
+
+    The `url` of the experiment file comes first. The programs' own URLs follow, because they name the database in use.
+    """
+    login = _login_from_variables(service, kind)
+    port_text = _option(service, "port") or service.variable("PGPORT", "MYSQL_TCP_PORT", "RABBITMQ_NODE_PORT")
+    port = int(port_text) if port_text.isdecimal() else None
+
+    own_urls = _urls_of(service, project, SERVER_IMAGES[kind]) if kind in SERVER_IMAGES else iter(())
+    address = urlsplit(url) if url else next(own_urls, None)
+    if address is None:
+        return port, login
+    if address.username or address.password:
+        login = Login(unquote(address.username or ""), unquote(address.password or ""), login.database)
+    return address.port or port, Login(login.user, login.password, unquote(address.path[1:]) or login.database)
+
+
+def holds_data(service: ComposeService, kind: str | None, folder: Path) -> bool:
+    """Return whether a folder in the container is, or is part of, the place where a server keeps its data."""
+    if kind not in SERVER_IMAGES:
+        return False
+    data_folders = [*SERVER_IMAGES[kind].data_folders, service.variable("PGDATA"), _option(service, "dir|datadir")]
+    return any(
+        folder.is_relative_to(data) or Path(data).is_relative_to(folder) for data in filter(None, data_folders)
+    ) and not folder.suffix.startswith((".conf", ".cnf"))
+
+
+def has_append_only_file(redis: ComposeService) -> bool:
+    """Return whether a Redis may write to its disk before it answers. The official image does not, by default."""
+    if "build" in redis.settings or "bitnami" in redis.settings.get("image", ""):
+        return True
+    return _option(redis, "appendonly") == "yes"
+
+
+def _runs_server(service: ComposeService, image: ServerImage) -> bool:
+    command = " ".join(service.command)
+    has_only_arguments = re.match(r"$|-|\S+\.conf\b", command)
+    # A user or a host may have the name of the server's program, as in `psql -U postgres`.
+    starts_server = re.search(rf"(^|/|-c |exec |\.sh |[;&\n] *)({image.programs})(\s|$)", command)
+    return bool(has_only_arguments or starts_server)
+
+
+def _urls_of(server: ComposeService, project: ComposeProject, image: ServerImage) -> Iterator[SplitResult]:
+    """Yield the URLs with which other services reach a server."""
+    for service in project.services.values():
+        for text in _URL.findall(" ".join([*service.environment.values(), *service.command])):
+            try:
+                url = urlsplit(text)
+                has_valid_port = url.port != 0  # Raises ValueError if it is no number.
+            except ValueError:
+                continue
+            if has_valid_port and re.match(image.schemes, url.scheme) and url.hostname in server.host_names:
+                yield url
+
+
+def _login_from_variables(service: ComposeService, kind: str) -> Login:
+    variable = service.variable
+    match kind:
+        case "postgresql":
+            user = variable("POSTGRES_USER", "POSTGRESQL_USERNAME") or "postgres"
+            password = variable("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD")
+            return Login(user, password, variable("POSTGRES_DB", "POSTGRESQL_DATABASE") or user)
+        case "mariadb":
+            database = variable("MARIADB_DATABASE", "MYSQL_DATABASE")
+            if user := variable("MARIADB_USER", "MYSQL_USER"):
+                return Login(user, variable("MARIADB_PASSWORD", "MYSQL_PASSWORD"), database)
+            return Login("root", variable("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"), database)
+        case "redis":
+            password = _option(service, "requirepass")
+            if reference := re.fullmatch(r"\$\{?(\w+)\}?", password):  # For a shell in the container.
+                password = variable(reference[1])
+            is_bitnami = "bitnami" in service.settings.get("image", "")  # Other images ignore the variable.
+            return Login(password=variable("REDIS_PASSWORD", "VALKEY_PASSWORD") if is_bitnami else password)
+        case "rabbitmq":
+            user = variable("RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME") or "guest"
+            password = variable("RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD") or "guest"
+            return Login(user, password, variable("RABBITMQ_DEFAULT_VHOST") or "/")
+    return Login()
+
+
+def _option(service: ComposeService, name: str) -> str:
+    """Return a server's setting from `--name value` in its command, or else from a .conf file that this names."""
+    command = " ".join([*service.command, service.variable("REDIS_ARGS")])
+    files = [service.read_mounted_file(path) for path in re.findall(r"\S+\.conf\b", command)]
+    value = r"""[ =]+["']?([^\s"']+)"""
+    matches = re.findall(rf"(?m)^(?:{name}){value}", "\n".join(files)) + re.findall(rf"--(?:{name}){value}", command)
+    return str(matches[-1]) if matches else ""

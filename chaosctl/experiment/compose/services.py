@@ -1,0 +1,247 @@
+"""Fills in `[system.services]` from the Compose project that `system.compose` names.
+
+Each service of the project gets a table, and the keys that the experiment file has there come on top:
+
+    db = { kind = "postgresql", container = { service = "db" } }
+    migrate = { once = true, container = { service = "migrate", needs = ["db"], uses = ["db"] } }
+    api = { replicas = 2, ready = "http://{listen:8080}", container = { ... } }
+
+The experiment that a run saves has all these tables, so it can be checked again without Docker. They hold no secrets.
+
+This runs on raw TOML before validation, so values of the wrong type are skipped here and reported later.
+"""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
+from chaosctl.experiment.compose.servers import has_append_only_file, kind_of
+from chaosctl.experiment.service import service_tables
+from chaosctl.experiment.suggestions import join_names, unknown_name_text
+from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.validation.services import is_reserved_name
+from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_text
+from chaosctl.support.masking import expand
+
+START_TIMEOUT_S = 60.0
+"""For a container, unless its health check allows more."""
+
+ONE_OFF_NAME = re.compile(r"migrat|(^|[-_.])(init|seed|seeder|setup|bootstrap|flyway|liquibase)($|[-_.])|^create")
+"""A service with such a name and no published port is taken to run once, even if no other one waits for its end."""
+
+OTHER_PROTOCOL_PORTS = {22, 25, 443, 465, 587, 1025, 1433, 1883, 2181, 2345, 4222, 5005, 5678, 8443, 9092, 9229, 11211}
+OTHER_PROTOCOL_PORTS |= {27017, 35729, 50051}
+"""Ports that usually speak no plain HTTP: those of mail, TLS, debuggers, brokers and databases."""
+
+HOST_KEYS = ("network_mode", "pid", "ipc")
+"""With these keys, a container can join the namespace of this machine or of another container."""
+
+PRIVILEGE_KEYS = ("privileged", "devices", "use_api_socket", "provider")
+
+
+def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
+    """Add the services of the Compose project to a parsed file, if it names one. Raises BadInput."""
+    system = data.get("system")
+    if not isinstance(system, dict) or "compose" not in system:
+        return
+    tables = service_tables(system)
+    if tables and all("container" in table for table in tables.values()):  # A run has saved this experiment.
+        return
+
+    project = _read_project(system, diagnostics)
+    services = _services_to_start(system, project, diagnostics)
+    for name in tables.keys() - services.keys():
+        problem = unknown_name_text("service", name, list(services))
+        advice = "Each service must be in the Compose file. COMPOSE_PROFILES selects profiles."
+        diagnostics.add(("system", "services", name), f"{problem} {advice}", at_key=True)
+    for name, service in services.items():
+        for setting in _unsafe_settings(service, project):
+            advice = f"Change that in a second Compose file, or leave it out: skip = [{toml_text(name)}]."
+            diagnostics.add(("system", "compose"), f"{service.name} {setting}, so it could touch real data. {advice}")
+    diagnostics.raise_if_any()
+
+    if isinstance(system.setdefault("services", {}), dict):
+        derived = {name: _derive_table(service, services, project) for name, service in services.items()}
+        system["services"] = {name: _merge(table, tables.get(name, {})) for name, table in derived.items()} | {
+            name: value
+            for name, value in system["services"].items()
+            if name not in tables  # They are no tables.
+        }
+        _link_unmentioned_services(service_tables(system))
+        _add_http_addresses(service_tables(system), services, diagnostics)
+
+
+def absolute_compose_files(system: TomlTable, folder: Path) -> None:
+    """Turn `compose` into a list of absolute paths. `folder` is that of the experiment file."""
+    if names := _as_texts(system.get("compose")):
+        system["compose"] = [str((folder / name).absolute()) for name in names]
+
+
+def _read_project(system: TomlTable, diagnostics: Diagnostics) -> ComposeProject:
+    absolute_compose_files(system, Path(diagnostics.file).parent)
+    files = [Path(name) for name in _as_texts(system["compose"])]
+    if not files:
+        diagnostics.add(("system", "compose"), 'must be a file such as "compose.yaml", or a list of files.')
+    for file in files:
+        if not file.is_file():
+            diagnostics.add(("system", "compose"), f"no such file: {file}.")
+    diagnostics.raise_if_any()
+
+    environment = system.get("environment")
+    variables = environment.items() if isinstance(environment, dict) else ()
+    return read_project(files, {name: expand(value) for name, value in variables if isinstance(value, str)})
+
+
+def _services_to_start(
+    system: TomlTable, project: ComposeProject, diagnostics: Diagnostics
+) -> dict[str, ComposeService]:
+    """Return the services that the file does not skip, by the names that they have in the experiment."""
+    services = {_name_in_experiment(name): service for name, service in project.services.items()}
+    skipped = _as_texts(system.get("skip"))
+    for name in skipped:
+        if name not in services:
+            diagnostics.add(("system", "skip"), unknown_name_text("service", name, list(services)))
+    services = {name: service for name, service in services.items() if name not in skipped}
+    if not services:
+        diagnostics.add(("system", "compose"), "has no service to start. COMPOSE_PROFILES selects profiles.")
+    return services
+
+
+def _name_in_experiment(name: str) -> str:
+    """Return a name that can be a key of TOML and the target of a fault: "mail.v2" is "mail_v2", "all" is "all_"."""
+    name = re.sub(r"^(?=[^A-Za-z])", "s", name.replace(".", "_"))
+    return f"{name}_" if is_reserved_name(name) or name == "service" else name
+
+
+def _unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterator[str]:
+    """Yield the settings that reach beyond the containers and volumes which chaosctl creates."""
+    settings = service.settings
+    for key in HOST_KEYS:
+        if re.match("host|container:|service:", settings.get(key, "")):
+            yield f"has `{key}: {settings[key]}`"
+    yield from (f"has `{key}`" for key in PRIVILEGE_KEYS if settings.get(key))
+    yield from (f"has the volumes of {name}" for name in settings.get("volumes_from", ()) if "container:" in name)
+
+    for volume in settings.get("volumes", ()):
+        if volume["type"] == "volume" and project.settings.get("volumes", {}).get(volume.get("source"), {}).get(
+            "external"
+        ):
+            yield f'has the external volume "{volume["source"]}"'
+    for mount in service.mounts:
+        # Even a read-only mount lets a container use a socket, such as the engine's.
+        holds_sockets = Path("/run").is_relative_to(mount.source) or mount.source.is_relative_to("/run")
+        with suppress(PermissionError):
+            if holds_sockets or mount.source.suffix == ".sock" or mount.source.is_socket():
+                yield f"mounts {mount.source}, where sockets of this machine are"
+
+
+# The table of one service.
+
+
+def _derive_table(service: ComposeService, services: dict[str, ComposeService], project: ComposeProject) -> TomlTable:
+    others = {name: other for name, other in services.items() if other is not service}
+    needs = [name for name, other in others.items() if other.name in service.conditions]
+    uses = [name for name, other in others.items() if name in needs or _mentions(service, other)]
+    table: TomlTable = {
+        "container": {"service": service.name, "needs": needs, "uses": uses},
+        "start_timeout": duration_text(max(START_TIMEOUT_S, _time_until_unhealthy_s(service))),
+    }
+    is_awaited = any(
+        other.conditions.get(service.name) == "service_completed_successfully" for other in others.values()
+    )
+    kind = kind_of(service, project)
+    if is_awaited or (not kind and ONE_OFF_NAME.search(service.name) and not service.published_ports):
+        return table | {"once": True, "start_timeout": duration_text(5 * START_TIMEOUT_S)}
+
+    if kind:
+        table["kind"] = kind
+    if kind == "redis" and not has_append_only_file(service):
+        table["options"] = {"sync": "default"}
+    if service.replicas > 1:
+        table["replicas"] = service.replicas
+    return table
+
+
+def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
+    """Return a table with the file's keys on top. `kind = ""` says that a service is no server."""
+    if own.get("once") is True or own.get("kind", derived.get("kind")) != derived.get("kind"):
+        derived = {key: derived[key] for key in ("container", "start_timeout")}
+    return {key: value for key, value in (derived | own).items() if (key, value) != ("kind", "")}
+
+
+def _mentions(service: ComposeService, other: ComposeService) -> bool:
+    """Return whether a service's variables or command have another one's name, as a host or as a word by itself."""
+    text = " ".join([*service.environment.values(), *service.command])
+    names = "|".join(map(re.escape, other.host_names))
+    is_host = re.search(rf"(//|@)({names})(?![\w.@-])|(?<![\w.-])({names}):\d", text)
+    return bool(is_host) or any(name in service.environment.values() for name in other.host_names)
+
+
+def _time_until_unhealthy_s(service: ComposeService) -> float:
+    """Return how long Compose would wait for a health check that never passes, or 0 if the file has none."""
+    check = service.settings.get("healthcheck")
+    if not check:
+        return 0
+
+    def seconds(text: str) -> float:
+        return sum(parse_duration(part) for part in re.findall(r"[\d.]+(?:h|ms|m|s)", text))  # Such as "1m30s".
+
+    retries: int = check.get("retries", 3)
+    return seconds(check.get("start_period", "")) + retries * seconds(check.get("interval", "30s"))
+
+
+def _link_unmentioned_services(tables: dict[str, TomlTable]) -> None:
+    """Assume that any program may use a server or a stub that none mentions: its address may be in their code."""
+    programs = [table for table in tables.values() if not any(table.get(key) for key in ("kind", "once", "stub"))]
+    for name, table in tables.items():
+        is_mentioned = any(name in program["container"]["uses"] for program in programs)
+        if (table.get("kind") or table.get("stub")) and not is_mentioned:
+            for program in programs:
+                program["container"]["uses"].append(name)
+
+
+# Where clients send their requests.
+
+
+def _add_http_addresses(
+    tables: dict[str, TomlTable], services: dict[str, ComposeService], diagnostics: Diagnostics
+) -> None:
+    """Give `ready` to each service with requests. If there is none, give it to the one that publishes an HTTP port."""
+    programs = [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once"))]
+    addresses = {name: _http_addresses(services[name]) for name in programs}
+    for name in programs:
+        needs_address = any(tables[name].get(key) for key in ("operations", "setup", "stub"))
+        if needs_address and len(addresses[name]) == 1:
+            tables[name].setdefault("ready", addresses[name][0])
+    if any(table.get("operations") or ("ready" in table and not table.get("stub")) for table in tables.values()):
+        return
+
+    candidates = [name for name in programs if addresses[name] and not tables[name].get("stub")]
+    # Tools such as Adminer and Mailpit publish ports too, but the project does not build them.
+    candidates = [name for name in candidates if "build" in services[name].settings] or candidates
+    choices = [(name, address) for name in candidates for address in addresses[name]]
+    if len(choices) == 1:
+        ((name, address),) = choices
+        tables[name]["ready"] = address
+        return
+    name, address = choices[0] if choices else (next(iter(programs), "api"), "http://{listen:8080}")
+    found = join_names([f"{name} at {address}" for name, address in choices]) if choices else "none publishes a port"
+    setting = f"--set 'system.services.{name}.ready={address}'"
+    diagnostics.add(("system", "compose"), f"which service gets the requests? Found: {found}. Say it with {setting}")
+    diagnostics.raise_if_any()
+
+
+def _http_addresses(service: ComposeService) -> list[str]:
+    """Return the possible values of `ready`. A port that the health check asks over HTTP is certain."""
+    ports = [port for port in service.published_ports if port not in OTHER_PROTOCOL_PORTS]
+    check = " ".join(service.settings.get("healthcheck", {}).get("test", ()))
+    checked_ports = [port for port in ports if re.search(rf"http://[\w.]+:{port}\b", check)]
+    return [f"http://{{listen:{port}}}" for port in checked_ports or ports]
+
+
+def _as_texts(value: object) -> list[str]:
+    """Return a text or a list of texts as a list, and [] for any other value."""
+    items = value if isinstance(value, list) else [value]
+    return items if all(isinstance(item, str) for item in items) else []

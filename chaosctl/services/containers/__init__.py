@@ -1,0 +1,15 @@
+"""Runs the services of a Compose project as containers, on a Docker engine.
+
+A container is one more way to start the program of a node. The node still has an adapter, and its traffic still passes
+the TCP proxy:
+
+    runner --> adapter --> container  ==shares its network with==>  anchor --> proxy --> another container
+
+An *anchor* is a small container that keeps the network of one node across crashes, and redirects its connections.
+
+    isolation.py   derives a project that shares nothing with the user's own, and files.py copies its folders
+    engine.py      calls the engine, and cleanup.py removes what we have created there, however we end
+    project.py     creates the containers of a run, and crashes and pauses them
+    proxy.py       carries their traffic, and outside.py refuses the calls that would leave the project
+    container.py   is what an adapter does with its container, and anchor.py is the anchor's program
+"""

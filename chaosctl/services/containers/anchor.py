@@ -1,0 +1,186 @@
+"""The program of an anchor, and how other processes ask it for sockets.
+
+An anchor owns the network of one container, so the network survives when that container crashes. It changes the network
+in two ways, for which it needs the capability NET_ADMIN there and nowhere else:
+
+- Every TCP connection to another address arrives at PROXY_PORT, unless its socket has OUR_MARK.
+- The default route leads nowhere, so that no other packet leaves the project either.
+
+The runner and the adapters cannot enter that network as an ordinary user. So the anchor creates their sockets, and
+passes them over a Unix socket. A socket stays in the network in which it was created.
+
+This file runs by itself in any image with Python 3.9 or newer, so it imports nothing of chaosctl.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+import sys
+from contextlib import ExitStack, suppress
+
+PROXY_PORT = 15001
+
+NAME_SERVER = "127.0.0.53"
+"""Where the engine's own name server asks for the names that it does not know."""
+
+OUR_MARK = 1
+
+# What a process can ask for.
+NEW_SOCKET = b"s"
+LISTENERS = b"l"
+TCP_TABLES = b"t"
+
+ANSWER_TIMEOUT_S = 10.0
+
+# From linux/netlink.h, linux/rtnetlink.h and linux/netfilter/nf_tables.h.
+NETLINK_ROUTE, NETLINK_NETFILTER = 0, 12
+NLM_F_REQUEST, NLM_F_ACK, NLM_F_REPLACE, NLM_F_CREATE = 0x1, 0x4, 0x100, 0x400
+NLA_F_NESTED = 0x8000
+RTM_NEWROUTE, RTA_OIF, RT_TABLE_MAIN, RT_SCOPE_LINK, RTN_UNICAST, RTN_LOCAL = 24, 4, 254, 253, 1, 2
+BATCH_BEGIN, BATCH_END, NFNL_SUBSYS_NFTABLES = 16, 17, 10
+NEW_TABLE, NEW_CHAIN, NEW_RULE = 0xA00, 0xA03, 0xA06
+META_MARK, META_L4PROTO, FIB_ADDRESS_TYPE, FIB_DESTINATION, HOOK_OUTPUT = 3, 16, 3, 2, 3
+EQUAL, NOT_EQUAL = 0, 1
+REGISTER = 1
+
+PRIORITY = -150
+"""Before the engine's own rule for its name server, which has -100."""
+
+
+def new_socket(anchor: str) -> socket.socket:
+    """Return a TCP socket in the network of the anchor at this path. Its connection is not redirected."""
+    (descriptor,) = _ask(anchor, NEW_SOCKET)
+    return socket.socket(fileno=descriptor)
+
+
+def listeners(anchor: str) -> tuple[socket.socket, socket.socket]:
+    """Return the sockets at which the redirected connections arrive, and the questions for NAME_SERVER."""
+    connections, questions = _ask(anchor, LISTENERS)
+    return socket.socket(fileno=connections), socket.socket(fileno=questions)
+
+
+def tcp_table(anchor: str) -> bytes:
+    """Return all TCP sockets in the anchor's network, in the format of /proc/net/tcp."""
+    with ExitStack() as stack:
+        files = [stack.enter_context(open(descriptor, "rb")) for descriptor in _ask(anchor, TCP_TABLES)]
+        return b"".join(file.read() for file in files)
+
+
+def _ask(anchor: str, request: bytes) -> list[int]:
+    """Return the file descriptors that an anchor sends. Raises OSError."""
+    with socket.socket(socket.AF_UNIX) as channel:
+        channel.settimeout(ANSWER_TIMEOUT_S)
+        channel.connect(anchor)
+        channel.send(request)
+        _data, descriptors, _flags, _address = socket.recv_fds(channel, 1, 2)
+    if not descriptors:
+        raise ConnectionError("the anchor sent no socket")
+    return descriptors
+
+
+# Inside the anchor.
+
+
+def main() -> None:
+    """Change the network, and then answer requests at the Unix socket that the argument names."""
+    _redirect_connections()
+    _replace_default_route()
+    connections = socket.create_server(("127.0.0.1", PROXY_PORT), backlog=socket.SOMAXCONN)
+    questions = socket.socket(type=socket.SOCK_DGRAM)
+    questions.bind((NAME_SERVER, 53))
+
+    os.umask(0)  # The runner may belong to any user. The folder around the socket is private.
+    server = socket.create_server(sys.argv[1], family=socket.AF_UNIX, backlog=socket.SOMAXCONN)
+    while True:
+        # A fault may kill the adapter that asks.
+        with server.accept()[0] as channel, ExitStack() as stack, suppress(OSError):
+            channel.settimeout(ANSWER_TIMEOUT_S)
+            request = channel.recv(1)
+            if request == LISTENERS:
+                descriptors = [connections.fileno(), questions.fileno()]
+            elif request == TCP_TABLES:
+                paths = filter(os.path.exists, ("/proc/net/tcp", "/proc/net/tcp6"))
+                descriptors = [stack.enter_context(open(path, "rb")).fileno() for path in paths]
+            else:
+                marked = stack.enter_context(socket.socket())
+                marked.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, OUR_MARK)
+                descriptors = [marked.fileno()]
+            socket.send_fds(channel, [b"."], descriptors)
+
+
+def _redirect_connections() -> None:
+    """Add this rule of nft(8): `meta l4proto tcp  meta mark != 1  fib daddr type != local  redirect to :15001`.
+
+    The numbers in front of the values are the types of the attributes, in the order of linux/netfilter/nf_tables.h.
+    """
+
+    def step(name: str, *arguments: tuple[int, object]) -> tuple[int, object]:
+        return 1, [(1, name), (2, list(arguments))]
+
+    def compare(operator: int, value: bytes) -> tuple[int, object]:
+        return step("cmp", (1, REGISTER), (2, operator), (3, [(1, value)]))
+
+    def create(message_type: int, *attributes: tuple[int, object]) -> bytes:
+        body = struct.pack(">BBH", socket.AF_INET, 0, 0) + _encode(*attributes)
+        return _message(message_type, NLM_F_ACK | NLM_F_CREATE, body)
+
+    rule = [
+        step("meta", (1, REGISTER), (2, META_L4PROTO)),
+        compare(EQUAL, bytes([socket.IPPROTO_TCP])),
+        step("meta", (1, REGISTER), (2, META_MARK)),
+        compare(NOT_EQUAL, struct.pack("I", OUR_MARK)),
+        step("fib", (1, REGISTER), (2, FIB_ADDRESS_TYPE), (3, FIB_DESTINATION)),
+        compare(NOT_EQUAL, struct.pack("I", RTN_LOCAL)),
+        step("immediate", (1, REGISTER), (2, [(1, struct.pack(">H", PROXY_PORT))])),
+        step("redir", (1, REGISTER)),
+    ]
+    changes = [
+        create(NEW_TABLE, (1, "chaosctl")),
+        create(NEW_CHAIN, (1, "chaosctl"), (3, "output"), (4, [(1, HOOK_OUTPUT), (2, PRIORITY)]), (7, "nat")),
+        create(NEW_RULE, (1, "chaosctl"), (2, "output"), (4, rule)),
+    ]
+    batch = struct.pack(">BBH", 0, 0, NFNL_SUBSYS_NFTABLES)
+    messages = [_message(BATCH_BEGIN, 0, batch), *changes, _message(BATCH_END, 0, batch)]
+    _send_to_kernel(NETLINK_NETFILTER, b"".join(messages), len(changes), "redirect connections with nftables")
+
+
+def _replace_default_route() -> None:
+    """Do `ip route replace default dev lo`. Without any route, a connection would fail before it is redirected."""
+    route = struct.pack("8BI", socket.AF_INET, 0, 0, 0, RT_TABLE_MAIN, 0, RT_SCOPE_LINK, RTN_UNICAST, 0)
+    device = _encode((RTA_OIF, struct.pack("I", socket.if_nametoindex("lo"))))
+    message = _message(RTM_NEWROUTE, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, route + device)
+    _send_to_kernel(NETLINK_ROUTE, message, 1, "replace the default route")
+
+
+def _send_to_kernel(protocol: int, messages: bytes, answer_count: int, purpose: str) -> None:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as kernel:
+        kernel.send(messages)
+        for _ in range(answer_count):
+            (status,) = struct.unpack_from("i", kernel.recv(4096), 16)  # A negated errno, behind the header.
+            if status:
+                sys.exit(f"cannot {purpose}: {os.strerror(-status)}")
+
+
+def _message(message_type: int, flags: int, body: bytes) -> bytes:
+    return struct.pack("IHHII", 16 + len(body), message_type, NLM_F_REQUEST | flags, 0, 0) + body
+
+
+def _encode(*attributes: tuple[int, object]) -> bytes:
+    """Encode attributes of netlink(7). A value is bytes, a number, a text, or a list of nested attributes."""
+    data = b""
+    for attribute_type, value in attributes:
+        flags = 0
+        if isinstance(value, list):
+            flags, payload = NLA_F_NESTED, _encode(*value)
+        elif isinstance(value, int):
+            payload = struct.pack(">i", value)
+        else:
+            payload = value if isinstance(value, bytes) else f"{value}\0".encode()
+        data += struct.pack("HH", 4 + len(payload), attribute_type | flags) + payload + bytes(-len(payload) % 4)
+    return data
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,179 @@
+"""Removes the containers, networks, volumes and images that we have created, however chaosctl ends.
+
+Each has a label with the name of its *owner*, which is one process of chaosctl. There are three lines of defence:
+
+1. The owner removes its own when it exits.
+2. If it is killed, a clean-up process sees its pipe close, and removes them.
+3. If that is killed too, they are *orphans*, and the next owner on the same engine removes them.
+
+An owner shows that it lives with a *lease*: a container that ends when its stdin closes. A process ID would not do,
+because owners may run in containers of their own. The lease is the first thing that an owner creates.
+"""
+
+import atexit
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache, partial
+from pathlib import Path
+
+import trio
+
+from chaosctl.services.containers.engine import Engine, connect_to_engine, with_last_lines
+from chaosctl.services.linux.programs import python_command
+from chaosctl.support.errors import MissingRequirement, RunError
+
+OWNER_LABEL = "chaosctl.owner"
+
+MAX_REMOVAL_ROUNDS = 20
+ROUND_PAUSE_S = 0.5
+
+LATE_CREATION_S = 2.0
+"""The engine finishes a request whose sender was killed. The clean-up process looks again after this time."""
+
+MAX_LEASE_START_S = 60
+"""A lease that was created longer ago, and has not started, never will."""
+
+
+class Owner:
+    """A process as the owner of things on an engine. `folder` is private, and is removed with them."""
+
+    def __init__(self) -> None:
+        self.name = f"chaosctl-{secrets.token_hex(4)}"
+        self.labels = {OWNER_LABEL: self.name}
+        self.folder = _folder_of(self.name)
+        self._lease: subprocess.Popen[bytes] | None = None
+        # In a process group of its own, because a terminal's Ctrl-C is for the runner.
+        command = python_command(__name__, self.name)
+        self._clean_up = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0
+        )
+        self.folder.mkdir(mode=0o700)
+        atexit.register(self._close)
+
+    def take_lease(self, engine: Engine, python_image: str) -> None:
+        """Start the lease unless it runs, and then remove the orphans of other owners. Blocks; raises RunError."""
+        if self._lease is not None:
+            return
+        options = ["--rm", "--interactive", "--sig-proxy=false", "--network=none", "--entrypoint=python3"]
+        names = [f"--name={self.name}", f"--label={OWNER_LABEL}={self.name}"]
+        program = ["-S", "-c", "import sys; print('running', flush=True); sys.stdin.read()"]
+        self._lease = subprocess.Popen(
+            ["docker", "run", *options, *names, python_image, *program],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            process_group=self._clean_up.pid,
+        )
+        assert self._lease.stdout is not None, "it is a pipe"
+        output = ""
+        for line in self._lease.stdout:
+            if line == b"running\n":
+                _remove_orphans(engine)
+                return
+            output += line.decode(errors="replace")
+        self._lease = None
+        raise RunError(with_last_lines(f"Docker could not start Python in the image {python_image}.", output))
+
+    async def run_docker(self, *arguments: str, stdin: bytes = b"") -> tuple[int, str]:
+        """Run `docker`, and return its status and output. The clean-up process can end it, so it creates no more."""
+        result = await trio.run_process(
+            ["docker", *arguments],
+            stdin=stdin,
+            capture_stdout=True,
+            stderr=subprocess.STDOUT,
+            check=False,
+            process_group=self._clean_up.pid,
+        )
+        return result.returncode, result.stdout.decode(errors="replace")
+
+    def _close(self) -> None:
+        with suppress(KeyboardInterrupt):  # The clean-up process then takes over.
+            _remove_owner(self.name)
+            os.killpg(self._clean_up.pid, signal.SIGKILL)
+            for process in filter(None, (self._lease, self._clean_up)):
+                process.communicate()
+
+
+@cache
+def this_owner() -> Owner:
+    """Return the one owner of this process. So all runs of a search share the images that the first has built."""
+    return Owner()
+
+
+def remove_labelled(engine: Engine, label: str) -> None:
+    """Remove all that has a label such as "name=value". Blocks."""
+    filters = {"label": label}
+    remove_container = partial(engine.remove_container, v=True, force=True)
+    for round_number in range(MAX_REMOVAL_ROUNDS):  # A removal fails while the engine still works on that thing.
+        containers = [container["Id"] for container in engine.containers(all=True, filters=filters)]
+        networks = [network["Id"] for network in engine.networks(filters=filters)]
+        volumes = [volume["Name"] for volume in engine.volumes(filters=filters)["Volumes"] or ()]
+        images = [image["Id"] for image in engine.images(filters=filters)]
+        if not (containers or networks or volumes or images):
+            return
+        if round_number:
+            time.sleep(ROUND_PAUSE_S)
+        _remove_each(remove_container, containers)
+        _remove_each(engine.remove_network, networks)
+        _remove_each(engine.remove_volume, volumes)
+        _remove_each(partial(engine.remove_image, force=True), images)
+
+
+def main() -> None:
+    """The clean-up process: wait until the owner that the argument names has gone, and remove what it has left."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    sys.stdin.read()
+    os.killpg(0, signal.SIGTERM)  # The owner's `docker` commands, such as a build.
+    _remove_owner(sys.argv[1])
+    time.sleep(LATE_CREATION_S)
+    _remove_owner(sys.argv[1])
+
+
+def _remove_orphans(engine: Engine) -> None:
+    # List the things before the leases. An owner that starts in between is then not seen at all.
+    filters = {"label": OWNER_LABEL}
+    things = [*engine.networks(filters=filters), *(engine.volumes(filters=filters)["Volumes"] or ())]
+    things += [*engine.images(filters=filters), *engine.containers(all=True, filters=filters)]
+    for name in {thing["Labels"][OWNER_LABEL] for thing in things}:
+        leases = engine.containers(all=True, filters={"name": f"^/{name}$"})
+        if not any(map(_is_alive, leases)):
+            _remove_owner(name)
+
+
+def _is_alive(lease: dict[str, str]) -> bool:
+    is_starting = lease["State"] == "created" and time.time() - float(lease["Created"]) < MAX_LEASE_START_S
+    return is_starting or lease["State"] in ("running", "paused")
+
+
+def _remove_owner(name: str) -> None:
+    with suppress(OSError, MissingRequirement), connect_to_engine() as engine:  # The engine may have stopped.
+        remove_labelled(engine, f"{OWNER_LABEL}={name}")
+    shutil.rmtree(_folder_of(name), ignore_errors=True)
+
+
+def _remove_each(remove: Callable[[str], object], names: list[str]) -> None:
+    def try_to_remove(name: str) -> None:
+        with suppress(OSError):
+            remove(name)
+
+    try:
+        with ThreadPoolExecutor() as threads:
+            threads.map(try_to_remove, names)
+    except RuntimeError:  # Python starts no threads while it exits.
+        for name in names:
+            try_to_remove(name)
+
+
+def _folder_of(owner: str) -> Path:
+    """Return an owner's folder. The name may come from a label, which anybody can set, so only its end counts."""
+    return Path(tempfile.gettempdir(), f"chaosctl-{owner.rpartition('-')[2].replace('/', '')}")

@@ -1,0 +1,169 @@
+"""Derives the project that chaosctl starts from the user's. The two can run side by side, and share nothing.
+
+    the user's project                         ours
+    a service with replicas                    one service for each node, and an anchor that has its network
+    names of containers, networks, volumes     names of our own, also for an external network
+    `ports`, `restart`, `labels`, `logging`    none: the runner restarts nodes, and other tools must not find them
+    `depends_on`                               none: the runner starts the nodes in that order
+    a bind mount                               a copy, if the container could write to it (files.py)
+    `build`                                    an image with a tag of our own
+
+Only keys that are known to be harmless are taken over. Loading has refused those that reach beyond a project.
+"""
+
+import hashlib
+import json
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, Mount, Settings
+from chaosctl.services.containers import anchor
+
+PROGRAM_KEYS = (
+    *("entrypoint", "command", "environment", "working_dir", "user", "group_add", "init", "tty", "stdin_open"),
+    *("stop_signal", "platform", "runtime", "gpus", "read_only", "tmpfs", "shm_size", "ulimits"),
+    *("cap_add", "cap_drop", "security_opt", "cpus", "cpuset", "cpu_shares", "pids_limit"),
+    *("mem_limit", "mem_reservation", "memswap_limit"),
+)
+"""The keys of a service that stay as they are."""
+
+NETWORK_KEYS = ("hostname", "domainname", "extra_hosts")
+"""The keys of a service that its anchor gets."""
+
+HEALTH_INTERVAL = "24h"
+"""The engine need not run health checks. An adapter runs them when it waits for a start, and far more often."""
+
+
+@dataclass(frozen=True)
+class IsolatedProject:
+    """The names and settings of one run's containers. `services` has the user's service for each of our nodes."""
+
+    name: str
+    original: ComposeProject
+    services: Mapping[str, ComposeService]
+    labels: Mapping[str, str]
+    socket_folder: Path
+
+    def container_name(self, node: str) -> str:
+        return f"{self.name}-{node}"
+
+    def anchor_name(self, node: str) -> str:
+        return f"{self.name}.{node}"  # No node has a dot in its name, so this is no container's name.
+
+    def anchor_socket(self, node: str) -> str:
+        """Return the path of an anchor's Unix socket. It has a number, because such a path must be short."""
+        return str(self.socket_folder / str(list(self.services).index(node)))
+
+    def compose_file(
+        self, images: Mapping[str, str], anchor_image: str, socket_source: Path, source_of: Callable[[Mount], Path]
+    ) -> bytes:
+        """Return the project for Compose. `images` is by the user's service, and the sources are for bind mounts."""
+        services = {}
+        for node, service in self.services.items():
+            mounts = [_bind(source_of(mount), mount.target, mount.is_writable) for mount in service.mounts]
+            services[node] = self._container(node, images[service.name], mounts)
+            services[self.anchor_name(node)] = self._anchor(node, anchor_image, socket_source)
+        networks = {"default", *self.original.settings.get("networks", ())}
+        return _encode(
+            {
+                "name": self.name,
+                "services": services,
+                "networks": {name: {"labels": self.labels} for name in networks},
+                "volumes": {name: {"labels": self.labels} for name in self.original.settings.get("volumes", ())},
+            }
+        )
+
+    def _container(self, node: str, image: str, mounts: list[Settings]) -> Settings:
+        settings = self.services[node].settings
+        return {key: settings[key] for key in PROGRAM_KEYS if settings.get(key) is not None} | {
+            "image": image,
+            "container_name": self.container_name(node),
+            "labels": self.labels,
+            "network_mode": f"service:{self.anchor_name(node)}",
+            "volumes": [*mounts, *(volume for volume in settings.get("volumes", ()) if volume["type"] != "bind")],
+            "volumes_from": [self._first_node_in(text) for text in settings.get("volumes_from", ())],
+            "sysctls": {name: value for name, value in settings.get("sysctls", {}).items() if name[:4] != "net."},
+            "deploy": {"resources": settings.get("deploy", {}).get("resources", {})},
+            "healthcheck": settings.get("healthcheck", {}) | {"interval": HEALTH_INTERVAL},
+            "logging": {"driver": "none"},  # The adapter copies the output to the node's log.
+        }
+
+    def _anchor(self, node: str, image: str, socket_source: Path) -> Settings:
+        service = self.services[node]
+        settings = service.settings
+        aliases = [*service.host_names, *self._link_aliases(service)]
+        sysctls = {name: value for name, value in settings.get("sysctls", {}).items() if name[:4] == "net."}
+        socket_name = Path(self.anchor_socket(node)).name
+        return {key: settings[key] for key in NETWORK_KEYS if key in settings} | {
+            "image": image,
+            "container_name": self.anchor_name(node),
+            "labels": self.labels,
+            "entrypoint": ["python3", "-I", "-S", "-c", Path(anchor.__file__).read_text(), f"/sockets/{socket_name}"],
+            "user": "0",
+            "cap_add": ["NET_ADMIN"],
+            "security_opt": ["label=disable"],  # SELinux would keep it from the folder of the sockets.
+            "volumes": [_bind(socket_source, Path("/sockets"), is_writable=True)],
+            "networks": {name: {"aliases": aliases} for name in settings.get("networks") or ["default"]},
+            "dns": [anchor.NAME_SERVER],
+            "dns_search": ["."],
+            "sysctls": sysctls,
+            "logging": {"driver": "json-file"},
+        }
+
+    def _link_aliases(self, service: ComposeService) -> list[str]:
+        """Return the names that others give a service with `links: ["service:alias"]`."""
+        links = [link.partition(":") for other in self.services.values() for link in other.settings.get("links", ())]
+        return sorted({alias for name, _, alias in links if name == service.name and alias} - {*service.host_names})
+
+    def _first_node_in(self, volumes_from: str) -> str:
+        """Return "service:ro" of `volumes_from` with the name of a node."""
+        name, colon, mode = volumes_from.partition(":")
+        return next((node for node, service in self.services.items() if service.name == name), name) + colon + mode
+
+
+def image_names(services: Iterable[ComposeService], project: ComposeProject, owner: str) -> dict[str, str]:
+    """Return the image of each service, by its name. Services that have the same `build` share one image of ours."""
+
+    def our_tag(service: ComposeService) -> str:
+        recipe = json.dumps([service.settings["build"], service.settings.get("platform")], sort_keys=True)
+        return f"{owner}:{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
+
+    images = {}
+    for service in services:
+        builder = builder_of(service, project)
+        images[service.name] = our_tag(builder) if builder else service.settings["image"]
+    return images
+
+
+def builder_of(service: ComposeService, project: ComposeProject) -> ComposeService | None:
+    """Return the service whose `build` makes the image of this one, which may be another service."""
+    for other in (service, *project.services.values()):
+        tag = other.settings.get("image", f"{project.settings['name']}-{other.name}").removesuffix(":latest")
+        has_same_tag = other is service or tag == service.settings.get("image", "").removesuffix(":latest")
+        if "build" in other.settings and has_same_tag:
+            return other
+    return None
+
+
+def build_file(builder: ComposeService, project: ComposeProject, tag: str, labels: Mapping[str, str]) -> bytes:
+    """Return a project that only builds the image of a service, under our tag and none of the user's."""
+    build = {key: value for key, value in builder.settings["build"].items() if key not in ("tags", "cache_to")}
+    service = {"image": tag, "build": build | {"labels": labels}}
+    if "platform" in builder.settings:
+        service["platform"] = builder.settings["platform"]
+    secrets = {
+        name: {key: secret[key] for key in ("file", "environment") if key in secret}
+        for name, secret in project.settings.get("secrets", {}).items()
+        if name in [use["source"] for use in build.get("secrets", ())]
+    }
+    return _encode({"name": tag.partition(":")[0], "services": {builder.name: service}, "secrets": secrets})
+
+
+def _bind(source: Path, target: Path, is_writable: bool) -> Settings:  # noqa: FBT001 - it is a field of `Mount`.
+    return {"type": "bind", "source": str(source), "target": str(target), "read_only": not is_writable}
+
+
+def _encode(project: Settings) -> bytes:
+    """Return a Compose file in which Compose finds no variables to fill in."""
+    return json.dumps(project, ensure_ascii=False).replace("$", "$$").encode()

@@ -1,0 +1,257 @@
+"""The containers of one run: builds their images, creates them, crashes and pauses them, and removes them.
+
+Their adapters start them (container.py). Only a service with `once` has no adapter, so it runs from here.
+"""
+
+import math
+import secrets
+import signal
+from collections import defaultdict
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import trio
+from msgspec.structs import replace
+
+from chaosctl.experiment.compose.project import ComposeProject, ComposeService, read_project
+from chaosctl.experiment.compose.secrets import hide_project_secrets
+from chaosctl.experiment.compose.servers import access_to, holds_data
+from chaosctl.experiment.model import SystemTable
+from chaosctl.services.containers.cleanup import remove_labelled, this_owner
+from chaosctl.services.containers.container import Container
+from chaosctl.services.containers.engine import connect_to_engine, engine_errors, path_on_engine, with_last_lines
+from chaosctl.services.containers.files import CopiedFiles
+from chaosctl.services.containers.isolation import IsolatedProject, build_file, builder_of, image_names
+from chaosctl.support import masking, progress
+from chaosctl.support.errors import RunError
+
+PROJECT_LABEL = "chaosctl.project"
+
+ANCHOR_IMAGE = "python:3-alpine"
+"""Pulled only if the engine has no other image of Python."""
+
+ANCHOR_TIMEOUT_S = 60.0
+POLL_S = 0.02
+
+SignalQueue = tuple[trio.MemorySendChannel[tuple[int, trio.Event]], trio.MemoryReceiveChannel[tuple[int, trio.Event]]]
+"""The numbers of signals, each with an event that is set when the engine has applied it."""
+
+
+class Containers:
+    """Nothing exists on the engine before `create`. `omitted_folders` are left out of the copies of folders."""
+
+    def __init__(self, system: SystemTable, omitted_folders: list[Path]) -> None:
+        self._system = system
+        self._omitted_folders = omitted_folders
+        self._engine = connect_to_engine()
+        self._owner = this_owner()
+        self._finished_services: set[str] = set()
+        self._last_signal_done: dict[str, trio.Event] = {}
+        self._signal_queues = defaultdict[str, SignalQueue](lambda: trio.open_memory_channel(math.inf))
+
+        variables = masking.expand(system.environment)
+        original = read_project([Path(file) for file in system.compose_files], variables)
+        self._hide_password = hide_project_secrets(original)
+        self._service_of_node = {node: name for name in system.services for node in system.replicas().get(name, [name])}
+        services = {node: self._with_environment(name, original) for node, name in self._service_of_node.items()}
+
+        run = secrets.token_hex(2)
+        name = f"{self._owner.name}-{run}"
+        labels = self._owner.labels | {PROJECT_LABEL: name}
+        self.project = IsolatedProject(name, original, services, labels, self._owner.folder / run)
+
+    def _with_environment(self, name: str, original: ComposeProject) -> ComposeService:
+        """Return a service of the project with the variables that the experiment adds."""
+        table = self._system.services[name]
+        assert table.container is not None, "loading has given one to each service"
+        if table.container.service not in original.services:
+            raise RunError(f"{self._system.compose_files[0]} no longer has the service {table.container.service}.")
+        service = original.services[table.container.service]
+        added = masking.expand(({} if table.kind else self._system.environment) | table.environment)
+        return replace(service, settings=service.settings | {"environment": service.environment | added})
+
+    def container_of(self, node: str) -> Container:
+        """Return what the adapter of a node must know. It has only a reference to the password of a server."""
+        project = self.project
+        container = Container(project.container_name(node), project.anchor_name(node), project.anchor_socket(node))
+        table = self._system.services[self._service_of_node[node]]
+        if not table.kind:
+            return container
+        port, login = access_to(project.services[node], project.original, table.kind, masking.expand(table.url))
+        return replace(container, server_port=port, login=replace(login, password=self._hide_password(login.password)))
+
+    # Creating and removing
+
+    async def create(self) -> dict[str, dict[str, str]]:
+        """Create all containers and start their anchors. Raises RunError.
+
+        Returns each node's real IP addresses by those that programs may use, such as an `ipv4_address` of the file.
+        """
+        with engine_errors("create the containers"):
+            anchor_image = await self._find_anchor_image()
+            await trio.to_thread.run_sync(self._owner.take_lease, self._engine, anchor_image)
+            images = await self._prepare_images()
+            with progress.step("Creating the containers"):
+                compose_file = await trio.to_thread.run_sync(self._prepare_mounts, images, anchor_image)
+                await self._compose("Compose could not create the containers.", compose_file, "create", "--pull=never")
+                await trio.to_thread.run_sync(self._start_anchors)
+                return {node: await self._wait_for_anchor(node) for node in self.project.services}
+
+    def remove(self) -> None:
+        """Remove the containers with their networks and volumes. The images stay until chaosctl exits."""
+        with self._engine, suppress(OSError):  # If the engine has stopped, the next start removes them.
+            remove_labelled(self._engine, f"{PROJECT_LABEL}={self.project.name}")
+
+    async def _find_anchor_image(self) -> str:
+        tags = [tag for image in self._engine.images("python") for tag in image["RepoTags"] or ()]
+        if usable_tags := [tag for tag in tags if tag.startswith(("python:3.1", "python:3-"))]:
+            return str(usable_tags[0])
+        await self._pull(ANCHOR_IMAGE, "chaosctl itself", platform=None)
+        return ANCHOR_IMAGE
+
+    async def _prepare_images(self) -> dict[str, str]:
+        """Build or pull the images that the engine lacks, and return the image of each service of the project."""
+        original = self.project.original
+        images = image_names(self.project.services.values(), original, self._owner.name)
+        for name, image in images.items():
+            with suppress(OSError):
+                self._engine.inspect_image(image)
+                continue
+            service = original.services[name]
+            if builder := builder_of(service, original):
+                with progress.step(f"Building {builder.name}"):
+                    compose_file = build_file(builder, original, image, self._owner.labels)
+                    await self._compose(f"The build of {builder.name} failed.", compose_file, "build")
+            else:
+                await self._pull(image, name, service.settings.get("platform"))
+        return images
+
+    async def _pull(self, image: str, user: str, platform: str | None) -> None:
+        with progress.step(f"Pulling {image}"):
+            options = [f"--platform={platform}"] if platform else []
+            status, output = await self._owner.run_docker("pull", "--quiet", *options, "--", image)
+        if status:
+            raise RunError(with_last_lines(f"{user} needs the image {image}, and `docker pull` failed.", output))
+
+    def _prepare_mounts(self, images: dict[str, str], anchor_image: str) -> bytes:
+        """Make the folder for the anchors' sockets and the copies of files, and return the project that uses them."""
+        project = self.project
+        project.socket_folder.mkdir()
+        project.socket_folder.chmod(0o777)  # An anchor's root may be any user of this machine.
+
+        mounts = []
+        data_folders = []
+        for node, service in project.services.items():
+            kind = self._system.services[self._service_of_node[node]].kind
+            mounts += service.mounts
+            data_folders += [
+                mount.source
+                for mount in service.mounts
+                if mount.is_writable and holds_data(service, kind, mount.target)
+            ]
+        files = CopiedFiles(mounts, data_folders, self._omitted_folders)
+        volume_folder = self._fill_volume(files, anchor_image) if files else Path()
+        socket_source = path_on_engine(self._engine, project.socket_folder)
+        source_of = partial(files.source_of, volume_folder=volume_folder)
+        return project.compose_file(images, anchor_image, socket_source, source_of)
+
+    def _fill_volume(self, files: CopiedFiles, image: str) -> Path:
+        """Copy files to a new volume, and return its folder. The engine copies only into a container."""
+        labels = dict(self.project.labels)
+        volume = self._engine.create_volume(self.project.name, labels=labels)
+        host_config = self._engine.create_host_config(binds=[f"{volume['Name']}:/copies"], network_mode="none")
+        container = self._engine.create_container(image, "true", labels=labels, host_config=host_config)
+        with files.archive() as archive:
+            self._engine.put_archive(container, "/copies", archive)
+        return Path(volume["Mountpoint"])
+
+    async def _compose(self, problem: str, compose_file: bytes, *arguments: str) -> None:
+        """Run Compose on a file that it reads from stdin, so that the secrets in it never reach a disk."""
+        options = ["--progress=plain", "--file=-", f"--project-directory={self._owner.folder}"]
+        name = f"--project-name={self.project.name}"  # COMPOSE_PROJECT_NAME would outrank the name in the file.
+        status, output = await self._owner.run_docker("compose", *options, name, *arguments, stdin=compose_file)
+        if status:
+            raise RunError(with_last_lines(problem, output))
+
+    def _start_anchors(self) -> None:
+        for node in self.project.services:
+            self._engine.start(self.project.anchor_name(node))
+
+    async def _wait_for_anchor(self, node: str) -> dict[str, str]:
+        """Wait until the anchor of a node serves, and return its IP addresses."""
+        name = self.project.anchor_name(node)
+        with trio.move_on_after(ANCHOR_TIMEOUT_S):
+            while (state := self._engine.inspect_container(name))["State"]["Running"]:
+                if await trio.Path(self.project.anchor_socket(node)).exists():
+                    real = [network["IPAddress"] for network in state["NetworkSettings"]["Networks"].values()]
+                    fixed = dict.fromkeys(self.project.services[node].fixed_addresses, real[0])
+                    return fixed | {address: address for address in real}
+                await trio.sleep(POLL_S)
+        if state["State"]["Running"]:
+            advice = "With Docker Desktop, run chaosctl in a container: see docs/compose.md."
+            raise RunError(f"The engine does not share {self._owner.folder} with chaosctl. {advice}")
+        log = self._engine.logs(name).decode(errors="replace")
+        raise RunError(with_last_lines(f"The container that holds the network of {node} ended.", log))
+
+    # Services with `once`
+
+    async def run_one_offs(self, ready_nodes: Collection[str]) -> None:
+        """Run each service with `once` to its end, if those that it needs are ready. Raises RunError if one fails."""
+        ready = {self._service_of_node[node] for node in ready_nodes}
+        for group in self._system.services_in_start_order():
+            for name in group:
+                if self._system.services[name].once and name not in self._finished_services:
+                    await self._run_to_its_end(name)
+                    self._finished_services.add(name)
+            if not set(group) <= ready | self._finished_services:
+                return
+
+    async def _run_to_its_end(self, name: str) -> None:
+        timeout_s = self._system.services[name].start_timeout
+        container = self.project.container_name(name)
+        with trio.move_on_after(timeout_s), progress.step(f"Running {name}"):
+            status, output = await self._owner.run_docker("start", "--attach", container)
+            if status:
+                raise RunError(with_last_lines(f"{name} failed with status {status}.", output))
+            return
+        raise RunError(f"{name} did not end within {timeout_s:g} s. Increase `start_timeout`, or set once = false.")
+
+    # Faults
+
+    def signal(self, node: str, number: int) -> None:
+        """Have the engine do to a container what SIGKILL, SIGSTOP or SIGCONT does to a process. Does not wait."""
+        self._last_signal_done[node] = trio.Event()
+        sender, _receiver = self._signal_queues[node]
+        sender.send_nowait((number, self._last_signal_done[node]))
+
+    async def wait_for_signals(self, node: str) -> None:
+        """Wait until the engine has applied the faults that have hit a node so far."""
+        if (done := self._last_signal_done.get(node)) and not done.is_set():
+            await done.wait()
+
+    async def apply_signals(self, node: str, report: Callable[[str, str], None]) -> None:
+        """Pass the signals for a node to the engine in their order, until cancelled. A call takes about 0.2 s."""
+        _sender, receiver = self._signal_queues[node]
+        async for number, done in receiver:
+            if problem := await trio.to_thread.run_sync(self._try_signal, node, number):
+                report(node, problem)
+            done.set()
+
+    def _try_signal(self, node: str, number: int) -> str | None:
+        """Return why a fault did not reach a container, or None if it did."""
+        name = self.project.container_name(node)
+        action, done_states = {
+            signal.SIGKILL: ("kill", ()),
+            signal.SIGSTOP: ("pause", ("paused",)),
+            signal.SIGCONT: ("unpause", ("running",)),
+        }[signal.Signals(number)]
+        try:
+            getattr(self._engine, action)(name)
+        except OSError as error:
+            with suppress(OSError):  # The container may not have started yet, or has just ended.
+                if self._engine.inspect_container(name)["State"]["Status"] in ("created", "exited", *done_states):
+                    return None
+            return f"Docker could not {action} {node}: {getattr(error, 'explanation', error)}"
+        return None

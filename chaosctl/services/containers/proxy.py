@@ -1,0 +1,185 @@
+"""The TCP proxy for containers. It accepts their connections inside their own networks, so they need no placeholders.
+
+    api --> db:5432 ..redirected to..> listener in the network of api --> proxy --> db:5432
+
+The listener tells which node has connected, and Linux tells where that node wanted to go. The proxy then connects from
+the same network, so the server sees the client's real address, and networks that Compose keeps apart stay apart.
+
+A connection to any other address is refused and named, unless the experiment allows it.
+"""
+
+import socket
+import struct
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+
+from chaosctl.experiment.model import SystemTable
+from chaosctl.faults.network.network import Network
+from chaosctl.services.containers import anchor
+from chaosctl.services.containers.container import Container
+from chaosctl.services.containers.outside import Outside
+from chaosctl.services.containers.project import Containers
+from chaosctl.services.linux.carrier import Clock, Labeller, ReportProblem, RootPids
+from chaosctl.services.linux.ports import Address
+from chaosctl.services.linux.tcp_pipe import Endpoint, ProxyContext, Segment
+from chaosctl.services.linux.tcp_proxy import TcpProxy
+from chaosctl.services.linux.tcp_table import parse_tcp_table
+from chaosctl.support.errors import RunError
+
+SO_ORIGINAL_DST = 80
+"""The socket option that tells the destination of a redirected connection, from linux/netfilter_ipv4.h."""
+
+SOCKET_ADDRESS = struct.Struct(">2xH4s8x")
+"""struct sockaddr_in: the port and the IP address."""
+
+MAX_NAMED_CALLS = 10
+
+
+class ContainerProxy(TcpProxy):
+    """A context manager that owns the containers of a run. The ports of `TcpProxy` serve only their adapters."""
+
+    def __init__(self, system: SystemTable, port_numbers: list[int], containers: Containers) -> None:
+        # In a private network, other users of this machine cannot reach a container through its adapter.
+        super().__init__(system.node_names(), port_numbers, is_private=True)
+        self._resources.callback(containers.remove)
+        self._containers = containers
+        self._outside = Outside(system.allow)
+        self._addresses: dict[str, tuple[str, str]] = {}  # For each IP address: its node, and where that really is.
+        self._refusals: list[str] = []
+        self._is_created = trio.Event()
+
+    def __exit__(self, *error: object) -> None:
+        """Remove the containers. If the run has failed, name the refused calls, which may be the cause."""
+        super().__exit__(*error)
+        if isinstance(error[1], RunError) and self._refusals:
+            raise RunError("\n".join([str(error[1]), *self._refusals])) from error[1]
+
+    def container_of(self, node: str) -> Container:
+        return self._containers.container_of(node)
+
+    async def prepare_start(self, ready_nodes: Collection[str]) -> None:
+        """Create the containers if this is the first start, and run the services with `once` that can run by now."""
+        if not self._is_created.is_set():
+            for node, addresses in (await self._containers.create()).items():
+                self._addresses |= {written: (node, real) for written, real in addresses.items()}
+            self._is_created.set()
+        await self._containers.run_one_offs(ready_nodes)
+
+    def repeat_signal(self, node: str, number: int) -> None:
+        self._containers.signal(node, number)
+
+    async def carry(
+        self,
+        network: Network,
+        clock: Clock,
+        root_pids: RootPids,  # noqa: ARG002 - the listener tells who has connected.
+        report: ReportProblem,
+        labeller: Labeller | None = None,
+    ) -> None:
+        """Forward connections until cancelled, with the delays and faults of `network`."""
+        self._context = ProxyContext(network, clock, report, labeller)
+        network.forget_connections = self._forget_connections
+        await self._is_created.wait()
+        async with trio.open_nursery() as nursery:
+            for node in self._containers.project.services:
+                connections, questions = (
+                    self._resources.enter_context(trio.socket.from_stdlib_socket(listener))
+                    for listener in anchor.listeners(self._anchor_of(node))
+                )
+                serve = partial(self._serve_container, node)
+                nursery.start_soon(trio.serve_listeners, serve, [trio.SocketListener(connections)])
+                nursery.start_soon(self._outside.answer_questions, questions)
+                nursery.start_soon(self._containers.apply_signals, node, report)
+
+    async def _serve_container(self, source: str, stream: trio.SocketStream) -> None:
+        client = _ContainerEndpoint(stream, [source], containers=self._containers)
+        with _resetting_on_error(client):
+            port, packed_host = SOCKET_ADDRESS.unpack(
+                stream.getsockopt(socket.SOL_IP, SO_ORIGINAL_DST, SOCKET_ADDRESS.size)
+            )
+            host = socket.inet_ntoa(packed_host)
+            if host not in self._addresses:
+                await self._serve_outside_call(client, self._outside.host_at(host), port)
+                return
+
+            dest, real_host = self._addresses[host]
+            self._context.network.connected_nodes.add(dest)
+            with trio.socket.from_stdlib_socket(self._new_socket(source)) as upstream:
+                server = _ContainerEndpoint(trio.SocketStream(upstream), [dest], containers=self._containers)
+                if source in self._nodes and dest in self._nodes:
+                    await self._forward(client, server, Address(real_host, port), self._context)
+                else:  # A service with `once` is no node, and gets no faults.
+                    await upstream.connect((real_host, port))
+                    await _forward_without_faults(client, server)
+
+    def _new_socket(self, node: str) -> socket.socket:
+        try:
+            return anchor.new_socket(self._anchor_of(node))
+        except OSError as error:
+            self._context.report(node, f"chaosctl could not forward a connection of {node}: {error}.")
+            raise
+
+    async def _serve_outside_call(self, client: Endpoint, host: str, port: int) -> None:
+        if self._outside.allows(host, port):
+            async with await trio.open_tcp_stream(host, port) as stream:
+                await _forward_without_faults(client, Endpoint(stream, []))
+            return
+
+        (node,) = client.nodes
+        address = f"{host}:{port}"
+        refusal = f'chaosctl refused a call of {node} to {address}. To permit it, set [system] allow = ["{address}"].'
+        if refusal not in self._refusals and len(self._refusals) < MAX_NAMED_CALLS:
+            self._refusals.append(refusal)
+            if self._context.labeller:
+                self._context.labeller.saw_refused_call(node, refusal)
+        client.reset()
+
+    async def _has_keep_alive(self, endpoint: Endpoint) -> bool:
+        """Look in the container's own network. There, a redirected connection does not show the proxy's port."""
+        try:
+            (_host, its_port), (_host, our_port) = (
+                endpoint.stream.socket.getpeername(),
+                endpoint.stream.socket.getsockname(),
+            )
+            table = await trio.to_thread.run_sync(anchor.tcp_table, self._anchor_of(endpoint.nodes[0]))
+        except OSError:
+            return True
+        rows = (row for row in parse_tcp_table(table) if row.local_port == its_port)
+        return any(row.has_keep_alive for row in rows if our_port in (row.remote_port, anchor.PROXY_PORT))
+
+    def _anchor_of(self, node: str) -> str:
+        return self._containers.project.anchor_socket(node)
+
+
+@dataclass(eq=False)
+class _ContainerEndpoint(Endpoint):
+    """Holds data back while the engine crashes or pauses the container, so that no message overtakes its fault."""
+
+    containers: Containers = field(kw_only=True)
+
+    async def send(self, segment: Segment) -> None:
+        await self.containers.wait_for_signals(self.nodes[0])
+        await super().send(segment)
+
+
+async def _forward_without_faults(client: Endpoint, server: Endpoint) -> None:
+    async def copy(sender: Endpoint, receiver: Endpoint) -> None:
+        while data := await sender.receive():
+            await receiver.send(data)
+        await receiver.stream.send_eof()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(copy, client, server)
+        nursery.start_soon(copy, server, client)
+
+
+@contextmanager
+def _resetting_on_error(endpoint: Endpoint) -> Iterator[None]:
+    try:
+        yield
+    except* (OSError, trio.BrokenResourceError, trio.ClosedResourceError):
+        endpoint.reset()
