@@ -20,7 +20,7 @@ MUTANTS := --seed 1 --count 50
 # Tests start hundreds of processes. Without cached bytecode, each would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test lint setup conformance databases findings soak violations versions bench browser servers clean docs
+.PHONY: demo test lint setup conformance databases findings soak violations versions bench browser servers engine clean docs
 
 demo: $(VENV)/.installed  ## A partition loses acknowledged withdrawals, and one changed line prevents it.
 	@$(BIN)/python examples/split-brain/demo.py
@@ -78,6 +78,9 @@ servers:  ## Install databases and brokers on Debian. Without them, their tests 
 		{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
 		postgresql mariadb-server redis-server etcd-server >/dev/null; } || \
 		{ echo "not installed: needs root and Debian: apt-get install postgresql mariadb-server redis-server etcd-server"; exit 1; }
+
+engine:  ## Start a private Docker engine on Debian, as root. Without it, the tests of Compose projects are skipped.
+	@tests/engine/engine.sh start $(IMAGES)
 
 bench: $(VENV)/.developer  ## Run the benchmarks and write their table. ONLY=growth selects some, SIZE=long measures more.
 	$(BIN)/python -m benchmarks --size $(SIZE) $(ONLY)

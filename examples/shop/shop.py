@@ -105,7 +105,7 @@ match sys.argv[1:]:
     case ["migrate"]:
         migrate()
     case ["api", port]:
-        ThreadingHTTPServer(("127.0.0.1", int(port)), Api).serve_forever()
+        ThreadingHTTPServer((os.environ.get("HOST", "127.0.0.1"), int(port)), Api).serve_forever()
     case ["relay"]:
         repeat(relay)
     case ["worker"]:

@@ -35,7 +35,7 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
 ALL_PAGES = [ROOT / "README.md", *PAGES]
-WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "dual-write.toml", "outbox.toml")
+WORDS_THAT_NEED_SERVERS = ("message-transaction/redis-", "postgresql", "dual-write.toml", "outbox.toml", "compose.")
 OUTPUTS = [output for page in ALL_PAGES for output in write_tables.shown(page)]
 TABLES = [output for output in OUTPUTS if output.rows]
 PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
@@ -48,7 +48,7 @@ FILE_TO_SAVE = re.compile(r"Save it as `(.+?)`:\n\n```\w+\n(.*?)```", re.DOTALL)
 HOW_TO_UPDATE = "python docs/write_tables.py brings the page up to date"
 
 
-ENGLISH_PAGE_COUNT = 11
+ENGLISH_PAGE_COUNT = 12
 MAX_WORDS = 9_800
 """The budget for all English pages together, so that a newcomer can read them in one sitting."""
 

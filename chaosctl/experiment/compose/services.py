@@ -244,4 +244,4 @@ def _http_addresses(service: ComposeService) -> list[str]:
 def _as_texts(value: object) -> list[str]:
     """Return a text or a list of texts as a list, and [] for any other value."""
     items = value if isinstance(value, list) else [value]
-    return items if all(isinstance(item, str) for item in items) else []
+    return list(map(str, items)) if all(isinstance(item, str) for item in items) else []

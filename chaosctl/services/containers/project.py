@@ -228,7 +228,8 @@ class Containers:
 
     async def wait_for_signals(self, node: str) -> None:
         """Wait until the engine has applied the faults that have hit a node so far."""
-        if (done := self._last_signal_done.get(node)) and not done.is_set():
+        done = self._last_signal_done.get(node)
+        if done is not None and not done.is_set():
             await done.wait()
 
     async def apply_signals(self, node: str, report: Callable[[str, str], None]) -> None:

@@ -1,0 +1,3 @@
+services:
+  server:
+    ports: ["8080:80", "5678:5678"]

@@ -1,0 +1,243 @@
+"""Compose projects on a real engine: true verdicts, the user's own stay untouched, and nothing stays behind."""
+
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import threading
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from chaosctl.services.containers.engine import connect_to_engine
+from chaosctl.services.linux.process_tree import descendants
+from chaosctl.support.errors import ExitCode, MissingRequirement
+from tests.services.containers.conftest import (
+    CHAOSCTL,
+    SHOP,
+    chaosctl,
+    copy_project,
+    docker,
+    text_of_results,
+    things_of_chaosctl,
+    verdict_of,
+)
+from tests.waiting import wait_until
+
+# One at a time, because each test looks at all that the engine has.
+pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("containers"), pytest.mark.timeout(900)]
+
+LOST_ANSWER = """
+name = "lost-answer"
+application = "compose.toml"
+settle = "1s"
+workload.timeout = "20s"
+
+[[faults]]
+request = "order"
+kind = "reset"
+when = { from = "db", to = "api", message = "answer to COMMIT (WRITES)", with_id = true }
+"""
+
+ONE_PROGRAM = """
+name = "one"
+duration = "10m"
+faults = []
+system.compose = "compose.yaml"
+system.services.api.operations.order = { get = "/?{id}" }
+expect.effects.order = { command = ["sed", "-n", 's/.*GET .?\\([^ ]*\\) .*/\\1/p', "/tmp/log"] }
+"""
+
+HTTP_SERVER = {"command": ["sh", "-c", "exec python3 -m http.server 80 2>>/tmp/log"], "ports": ["80"]}
+
+
+def write_one_program(**settings):
+    """Write a project whose only program logs its requests. It has a build, a volume and a mounted folder."""
+    api = HTTP_SERVER | {"build": ".", "volumes": ["data:/data", ".:/code"]} | settings
+    api = {key: value for key, value in api.items() if value is not None}
+    Path("compose.yaml").write_text(json.dumps({"services": {"api": api}, "volumes": {"data": {}}}))
+    Path("Dockerfile").write_text("FROM python:3.11\nCOPY Dockerfile /\n")
+    Path("chaos.toml").write_text(ONE_PROGRAM)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("bug", "profiles", "writes", "verdict"),
+    [("dual-write", "", "INSERT orders", "fail"), ("none", "outbox", "INSERT orders, INSERT outbox", "pass")],
+)
+def test_a_lost_answer_to_a_commit_fails_only_the_shop_with_a_dual_write(bug, profiles, writes, verdict, monkeypatch):
+    shutil.copytree(SHOP, Path.cwd(), dirs_exist_ok=True)
+    Path("lost-answer.toml").write_text(LOST_ANSWER.replace("WRITES", writes))
+    monkeypatch.setenv("BUG", bug)
+    monkeypatch.setenv("COMPOSE_PROFILES", profiles)
+
+    result = verdict_of("lost-answer.toml")
+
+    assert result["verdict"] == result["checks"]["effects"]["result"] == verdict, result["why"]
+    assert "only-for-development" not in text_of_results()
+    assert not things_of_chaosctl()
+
+
+def state_of_the_users_project():
+    containers = json.loads(docker("inspect", *docker("compose", "ps", "--all", "--quiet").split()))
+    return {
+        "containers": {
+            container["Id"]: (container["State"]["StartedAt"], container["State"]["Status"]) for container in containers
+        },
+        "image": docker("images", "--quiet", "blog-app"),
+        "posts": docker("exec", "blog-db", "psql", "-U", "blog", "-c", "SELECT key FROM posts"),
+        "files": {path: path.read_text() for path in Path().glob("*.pid")},
+    }
+
+
+@pytest.mark.conformance
+def test_every_fault_works_beside_the_same_project_started_by_hand():
+    copy_project("blog")
+    docker("compose", "build", "web")
+    try:
+        docker("compose", "up", "--detach")
+        wait_until(Path("worker.pid").exists)
+        insert = [
+            "docker",
+            "exec",
+            "blog-db",
+            "psql",
+            "-h",
+            "127.0.0.1",
+            "-U",
+            "blog",
+            "-c",
+            "INSERT INTO posts VALUES ('mine')",
+        ]
+        wait_until(lambda: subprocess.run(insert, check=False).returncode == 0)
+        before = state_of_the_users_project()
+
+        result = verdict_of("chaos.toml")
+
+        assert state_of_the_users_project() == before
+    finally:
+        docker("compose", "down", "--volumes", "--rmi=local", "--timeout=0")
+        docker("rmi", "blog-app")
+    assert result["verdict"] == "pass", result["why"]
+    results = text_of_results()
+    assert "stopped by TERM" in results
+    assert "refused a call of mail-worker to smtp.example.com:587" in results
+    assert "sesame" not in results
+
+
+@pytest.mark.conformance
+def test_mariadb_and_rabbitmq_are_read_with_the_projects_logins():
+    copy_project("warehouse", "mariadb", "rabbitmq")
+
+    result = verdict_of("chaos.toml")
+
+    assert result["verdict"] == "pass", result["why"]
+    assert "sesame" not in text_of_results()
+
+
+@pytest.mark.conformance
+def test_a_crash_and_a_pause_reach_the_container_itself():
+    """The program writes a line every 50 ms. Its start and its silence show in its output."""
+    ticks = "import time; print('started')\nwhile True: print('tick', time.time()); time.sleep(0.05)"
+    write_one_program(command=["sh", "-c", f'python3 -u -c "{ticks}" & {HTTP_SERVER["command"][2]}'])
+    pause = '{ kind = "pause", target = "api", at = "1s", duration = "6s" }'
+    crash = '{ kind = "crash", target = "api", at = "10s", duration = "1s" }'
+
+    verdict_of("chaos.toml", "--set", "duration=12s", "--set", f"faults=[{pause}, {crash}]")
+
+    _, first_life, _second_life = Path("results/one/latest/nodes/api/stderr.log").read_text().split("started")
+    times = [float(line.split()[1]) for line in first_life.splitlines() if line.startswith("tick")]
+    assert max(later - earlier for earlier, later in pairwise(times)) > 2
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_call_to_the_outside_arrives_only_if_the_file_allows_it(is_allowed):
+    greetings = []
+
+    def receive_greeting(listener):
+        with listener.accept()[0] as connection:
+            greetings.append(connection.recv(5))
+
+    with socket.create_server(("", 0)) as outside:
+        threading.Thread(target=receive_greeting, args=[outside], daemon=True).start()
+        host, port = f"{socket.gethostname()}.".lower(), outside.getsockname()[1]
+        call = f"import socket; s = socket.create_connection(('{host}', {port})); s.send(b'hello'); s.recv(1)"
+        write_one_program(command=["sh", "-c", f'python3 -c "{call}"; {HTTP_SERVER["command"][2]}'])
+        allow = ["--set", f'system.allow=["{host[:-1]}:{port}"]'] * is_allowed
+
+        process = chaosctl("run", "chaos.toml", "--all", "--set", "duration=2s", *allow)
+
+    assert greetings == [b"hello"] * is_allowed
+    assert ("refused a call of api" in process.stdout) != is_allowed
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"build": None, "image": "localhost:1/missing"}, "api needs the image localhost:1/missing"),
+        (
+            {"build": {"context": ".", "dockerfile_inline": "FROM python:3.11\nRUN echo no compiler; false"}},
+            "no compiler",
+        ),
+        ({"healthcheck": {"test": "echo no licence; false"}}, "no licence"),
+        ({"command": ["sh", "-c", "echo no settings; exit 7"]}, "api: no settings"),
+        ({"command": ["no-such-program"]}, "no-such-program"),
+    ],
+)
+def test_a_project_that_does_not_start_says_why(settings, message):
+    write_one_program(**settings)
+
+    process = chaosctl("run", "chaos.toml", "--set", "system.services.api.start_timeout=20s")
+
+    assert process.returncode == ExitCode.RUN_ERROR
+    assert message in process.stderr
+    assert not things_of_chaosctl()
+
+
+def test_without_an_engine_the_run_says_so(monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere.sock")
+    with pytest.raises(MissingRequirement, match=r"No Docker engine answers at /nowhere\.sock"):
+        connect_to_engine()
+
+
+def start_and_wait_for(name_filter):
+    """Start a long run, and return its process once a container with such a name runs."""
+    write_one_program()
+    process = subprocess.Popen([*CHAOSCTL, "run", "chaos.toml"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    wait_until(lambda: docker("ps", "--quiet", "--filter", f"name={name_filter}"))
+    return process
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.parametrize("moment", ["chaosctl-", "-api$"], ids=["while it builds", "while it runs"])
+def test_nothing_stays_behind_after_a_signal(moment, number):
+    process = start_and_wait_for(moment)
+
+    process.send_signal(number)
+    process.wait()
+
+    wait_until(lambda: not things_of_chaosctl())
+
+
+@pytest.mark.conformance
+def test_the_next_start_removes_orphans_but_not_the_containers_of_a_living_run():
+    process = start_and_wait_for("-api$")
+    first_things = things_of_chaosctl()
+    short_run = ("run", "chaos.toml", "--set", "duration=1s")
+
+    chaosctl(*short_run)
+    assert things_of_chaosctl() == first_things
+
+    for pid in [*descendants(process.pid), process.pid]:  # The clean-up process is among them.
+        os.kill(pid, signal.SIGKILL)
+    process.wait()
+    assert things_of_chaosctl()
+
+    chaosctl(*short_run)
+    assert not things_of_chaosctl()
