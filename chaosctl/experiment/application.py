@@ -1,7 +1,8 @@
 """Facts about an application in `[system.services]`: its ports, which service answers a query, and its default faults.
 
-A *stub* is a program that stands in for an outside API, so only the calls to it get faults. A program with `once`, such
-as a migration, ends before the others start, so it has no address and gets no faults.
+A *stub* is a program that stands in for an outside API, so only the calls to it get faults. A service with
+`leave_out` gets none at all. A program with `once`, such as a migration, ends before the others start, so it has no
+address and gets no faults.
 
 Applications lose or repeat work between two steps, such as a commit and a publish. So the default faults disturb the
 links to one service at a time, while the other links work:
@@ -88,6 +89,9 @@ def application_plan(
 ) -> DefaultPlan:
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
     left_out = {"crash": 'the file says promise = "no-durability"'} if "no-durability" in promises else {}
+    for name, table in service_tables(system).items():
+        if table.get("leave_out"):
+            left_out[f"faults of {name}"] = "the file says leave_out = true"
     if any(table.get("network") == "packets" for table in service_tables(system).values()):
         left_out |= dict.fromkeys(("burst", "half-open"), 'the file says network = "packets"')
     faults = _default_faults(system, delay_beyond(timeout_s))
@@ -101,28 +105,30 @@ def application_plan(
 def _default_faults(system: TomlTable, delay_s: float) -> Iterator[UnscheduledFault]:
     """Yield the faults in the order in which they run. `delay_s` is a delay after which clients have timed out."""
     services = {name: table for name, table in service_tables(system).items() if not table.get("once")}
-    stubs = [name for name, table in services.items() if table.get("stub")]
-    servers = [name for name, table in services.items() if "kind" in table]
-    programs = [name for name in services if name not in (*servers, *stubs)]
+    spared = [name for name, table in services.items() if table.get("stub") or table.get("leave_out")]
+    servers = [name for name, table in services.items() if "kind" in table and name not in spared]
+    programs = [name for name in services if name not in (*servers, *spared)]
 
-    has_links = False
-    for callee in services:
+    callees = []
+    for callee in (name for name, table in services.items() if not table.get("leave_out")):
         callers = [name for name in programs if name != callee and _knows_address(system, name, callee)]
         if not callers:
             continue
-        has_links = True
+        callees.append(callee)
         yield from _link_faults(callers, callee, delay_s)
 
-        groups = _groups_that_separate(list(services), callers, callee) if stubs else [[callee], ["rest"]]
+        groups = _groups_that_separate(list(services), callers, callee) if spared else [[callee], ["rest"]]
         yield UnscheduledFault(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, rank=5)
 
-    if has_links:
-        yield UnscheduledFault("half-open", {"kind": "half-open", "from": programs}, QUICK_RESTART_S, rank=5)
+    if callees:
+        yield UnscheduledFault(
+            "half-open", {"kind": "half-open", "from": programs, "to": callees}, QUICK_RESTART_S, rank=5
+        )
     for name in servers:
         yield UnscheduledFault(f"outage-{name}", {"kind": "crash", "target": name}, OUTAGE_S, rank=6)
     for name in (*servers, *programs):
         yield UnscheduledFault(f"crash-{name}", {"kind": "crash", "target": name}, QUICK_RESTART_S, rank=2)
-    crash_all_target = [*servers, *programs] if stubs else "all"
+    crash_all_target = [*servers, *programs] if spared else "all"
     yield UnscheduledFault("crash-all", {"kind": "crash", "target": crash_all_target}, QUICK_RESTART_S, rank=0)
 
 

@@ -77,9 +77,11 @@ def _with_references(value: Any, key: str = "") -> Any:
         items = []
         preceding_option = ""
         for item in value:
-            items.append(_with_references(item, preceding_option))
-            is_option = re.fullmatch(r"-[\w.-]+", str(item))
-            preceding_option = str(item) if is_option else ""
+            # An option such as `--use-auth` or `--no-password` is a switch, and what follows it is not its value.
+            is_long_option = str(item).startswith("--")
+            items.append(_with_references(item, "" if is_long_option else preceding_option))
+            takes_value = re.fullmatch(r"(?!--no-)-[\w.-]+", str(item))
+            preceding_option = str(item) if takes_value else ""
         return items
     if isinstance(value, str):
         patterns = [WHOLE_VALUE] if SECRET_KEY.search(key) else EMBEDDED_SECRETS
@@ -95,7 +97,9 @@ def _replace_secret(match: re.Match[str], key: str) -> str:
     """
     secret = match["value"]
     is_template = "${" in secret or "{{" in secret or any(placeholders(secret))
-    if is_template or "\0" in secret:  # An environment variable cannot hold a NUL.
+    if (
+        is_template or secret.lower() in masking.SWITCH_WORDS or "\0" in secret
+    ):  # An environment variable cannot hold a NUL.
         return match[0]
 
     name = match.groupdict().get("name") or key or "password"  # Only a label for the variable.

@@ -219,6 +219,8 @@ class ServiceTable(Table):
     """The program runs to its end before the others start, as a migration does."""
     stub: bool = False
     """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
+    leave_out: bool = False
+    """The service only has to run. chaosctl chooses no fault for it or its connections, and does not read them."""
     endpoints: list[str] | None = Field(None, min_length=1)
     """In place of `start` and `ready`: the addresses of nodes that already run, such as `["http://10.0.0.1:8080"]`."""
     kind: str | None = None
@@ -347,6 +349,10 @@ class SystemTable(TableWithOptions):
     def path_of(self, service: str) -> tuple[str, ...]:
         """Return where the file has the table of a service."""
         return ("system", "services", service) if self.has_named_services else ("system", "service")
+
+    def left_out_nodes(self) -> set[str]:
+        """Return the nodes of the services with `leave_out`."""
+        return {node for name, nodes in self.replicas().items() if self.services[name].leave_out for node in nodes}
 
     def servers(self) -> dict[str, str]:
         """Return the kind of each server that serves the user's programs, by node."""
@@ -702,6 +708,8 @@ class QueryTable(Table):
     """A query with one column, for PostgreSQL or MariaDB."""
     redis: list[str] | None = Field(None, min_length=1)
     """A command for Redis, such as `["LLEN", "celery"]`."""
+    database: int = Field(0, ge=0)
+    """With `redis`: the number of the database, as at the end of `redis://host/1`."""
     queue: str | None = None
     """For pending work: a queue of RabbitMQ. Messages count until a consumer acknowledges them."""
     get: str | None = None

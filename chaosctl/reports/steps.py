@@ -19,6 +19,7 @@ from chaosctl.analysis.history.event_types.runner import (
     NotTried,
     StepEnded,
     UnlabelledTraffic,
+    UnreadTraffic,
 )
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
@@ -83,7 +84,7 @@ def untested_notes(recording: Recording) -> Iterator[str]:
 
     for traffic in events_of(recording, UnlabelledTraffic):
         yield printable(f"Not seen: {traffic.why}")
-    yield from (printable(call.why) for call in events_of(recording, CallRefused))
+    yield from (printable(event.why) for event in events_of(recording, CallRefused, UnreadTraffic))
     if steps := events_of(recording, StepEnded):
         # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
         for operation in steps[0].held_back:

@@ -39,6 +39,9 @@ chaosctl reads masked output itself: it looks for `REFUSAL_PREFIX` in logs, and 
 transactions. If a test password were "chaosctl", masking it would change that prefix, and we would not find it.
 """
 
+SWITCH_WORDS = ("true", "false", "yes", "no", "on", "off", "none", "null", "enabled", "disabled", "required")
+"""Values that switch something, as in `--must-change-password=false`. They are no secrets, and every log has them."""
+
 MAX_LINE_BYTES = 1 << 20
 """`LogMask` buffers at most this much of a line."""
 
@@ -87,15 +90,15 @@ def mask(value: Any) -> Any:
     return _map_texts(value, lambda text: mask_bytes(text.encode(errors="replace")).decode(errors="replace"))
 
 
-def mask_bytes(data: bytes) -> bytes:
-    """Return data with references in place of secrets."""
+def mask_bytes(data: bytes, replacement: bytes = b"") -> bytes:
+    """Return data with `replacement` in place of each secret, or by default with its reference."""
     masked = bytearray()
     position = 0
     for start, end, variable in _find_secrets(data):
         if end <= position:
             continue  # This secret lies inside one that is already masked.
         masked += data[position:start]  # Empty if this secret overlaps the previous one.
-        masked += f"${{{variable}}}".encode()
+        masked += replacement or f"${{{variable}}}".encode()
         position = end
     return bytes(masked) + data[position:]
 
@@ -163,7 +166,7 @@ def _spellings(secrets: tuple[tuple[str, str], ...]) -> dict[bytes, str]:
 def _encodings(text: str) -> Iterator[bytes]:
     """Yield the text as it may appear in logs: plain, escaped for JSON, Python, HTML or URLs, and in base64."""
     raw = os.fsencode(text)
-    if len(raw) < MIN_SECRET_BYTES:
+    if len(raw) < MIN_SECRET_BYTES or text.lower() in SWITCH_WORDS:
         return
     in_json = json.dumps(text)[1:-1]  # This slice and those below remove the quotes.
     escaped = (

@@ -49,6 +49,17 @@ def test_a_stub_gets_faults_only_on_the_calls_to_it():
         assert "all" not in crash.target
 
 
+def test_a_service_that_is_left_out_gets_no_fault():
+    faults = load_file(SHOP, catalogue(), ["system.services.broker.leave_out=true"]).faults
+    assert {"outage-db", "burst-to-db", "half-open"} <= {fault.name for fault in faults}
+    for fault in faults:
+        if fault.kind == "partition":
+            assert all("broker" in group for group in fault.groups)
+        else:
+            assert fault.target != "all"
+            assert "broker" not in str(fault)
+
+
 @pytest.mark.parametrize("table", ["system.service", "system.services.api"])
 @pytest.mark.parametrize(
     ("operations", "check"),

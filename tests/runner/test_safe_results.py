@@ -127,6 +127,16 @@ def test_literal_passwords_are_hidden_and_restored(service):
     assert masking.expand(hidden) == service
 
 
+@pytest.mark.parametrize(
+    "words",
+    [["--must-change-password=false"], ["--auth", "None"], ["--use-auth", "--port"], ["--no-password", "serve"]],
+)
+def test_a_switch_is_no_secret(words):
+    services = {"api": {"start": ["api", *words]}}
+    hide_secrets({"system": {"services": services}})
+    assert services["api"]["start"] == ["api", *words]
+
+
 def basic_auth(user: str) -> str:
     return b64encode(f"{user}:{CREDENTIAL}".encode()).decode()
 

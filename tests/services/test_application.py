@@ -156,6 +156,33 @@ ready = "http://{listen:80}/"
 operations.audit.post = "/{id}"
 """
 
+NUMBERED_SERVER = """
+import http.server, redis, sys
+
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self):
+        redis.Redis.from_url(sys.argv[2]).sadd("applied", self.path[1:])
+        self.send_response(200)
+        self.end_headers()
+
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+NUMBERED_AUDITS = """name = "audits"
+duration = "1s"
+grace = "0s"
+settle = "0s"
+recovery_timeout = "5s"
+faults = []
+workload.timeout = "5s"
+expect.effects.entry.redis = ["SMEMBERS", "applied"]
+system.services.store.kind = "redis"
+[system.services.api]
+start = ["python3", "server.py", "{port:80}", "redis://{store:6379}/3"]
+ready = "http://{listen:80}/"
+operations.audit.post = "/{id}"
+"""
+
 CHANGING_SERVER = """
 import http.server, os, pathlib, sys, threading
 
@@ -296,6 +323,14 @@ def test_a_service_behind_a_sign_up_and_a_login_is_checked(run, experiment, bug,
 def test_a_hopeless_start_does_not_wait_for_the_timeout(run, override, message):
     with pytest.raises(RunError, match=message):
         run(SHOP, override, "recovery_timeout=60m")
+
+
+@pytest.mark.conformance
+def test_a_query_must_ask_the_redis_database_that_the_programs_use(run, tmp_path):
+    (tmp_path / "server.py").write_text(NUMBERED_SERVER)
+    with pytest.raises(RunError, match=r"effects\.entry: no program uses database 0 of Redis\. Add database = 3"):
+        run(NUMBERED_AUDITS, servers=["redis"])
+    assert run(NUMBERED_AUDITS, "expect.effects.entry.database=3").verdict.checks["effects"].result == "pass"
 
 
 @pytest.mark.conformance

@@ -111,13 +111,19 @@ def test_a_search_that_was_cut_short_does_not_pass():
     [
         ("none", "--time=1ms", "did not run"),
         ("new-paths", "--limit=1", "worker takes part in each request"),
-        ("unreadable", "--limit=1", "cannot read the traffic between worker and bank"),
     ],
 )
 def test_traffic_that_got_no_fault_makes_the_verdict_unknown(bug, option, gap):
     result = explore(write_shop(bug), option)
     assert result["verdict"] == "unknown"
     assert gap in str(result["gaps"])
+
+
+@pytest.mark.conformance
+def test_an_unknown_protocol_is_named_and_prevents_no_pass():
+    result = explore(write_shop("unreadable"), "--limit=1")
+    assert "Not read: the traffic between worker and bank" in str(result["not_tested"])
+    assert "Not read" not in str(result["gaps"])
 
 
 @pytest.mark.conformance

@@ -157,7 +157,7 @@ def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause
 def test_unreadable_and_bypassing_traffic_is_named(misspelt_run):
     run, port = misspelt_run
     report = "\n".join(untested_notes(run.recording))
-    assert "cannot read the traffic between api-1 and bank (TLS)" in report
+    assert "Not read: the traffic between api-1 and bank (TLS)" in report
     assert f"api-1 is connected to 127.0.0.1:{port}" in report
     assert "api-1 is connected to bank.socket" in report
     assert "bank is connected" not in report, "a program may talk to itself"

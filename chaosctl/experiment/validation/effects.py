@@ -135,6 +135,8 @@ def _check_query(scope: Scope, query: QueryTable, path: KeyPath) -> None:
 
     if query.get is not None and not query.get.startswith("/"):
         diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
+    if query.database and query.redis is None:
+        diagnostics.add((*path, "database"), "needs `redis`.", at_key=True)
     if query.answer and query.get is None:
         diagnostics.add((*path, "answer"), "needs `get`.", at_key=True)
     check_placeholders(scope, query.command or query.get, scope.service_placeholders(), (*path, source))

@@ -167,7 +167,7 @@ def _check_fits_other_services(scope: Scope, service: ServiceTable, path: KeyPat
     """Check the keys that need other services, exclude them, or must agree with them."""
     experiment = scope.experiment
     if len(experiment.system.services) == 1:
-        _reject_keys(scope, service, ("once", "stub"), path, "needs other services, in [system.services].")
+        _reject_keys(scope, service, ("once", "stub", "leave_out"), path, "needs other services, in [system.services].")
         if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
             scope.diagnostics.add((*path, "replicas"), "differs from `system.nodes`. Remove one of them.")
         return

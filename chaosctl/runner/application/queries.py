@@ -8,6 +8,7 @@ bypass the faults, and are not operations of the history. A result comes back in
 line of the node protocol.
 """
 
+from collections.abc import Mapping
 from itertools import count
 from pathlib import Path
 
@@ -45,6 +46,19 @@ class Queries:
             raise RunError(reading.error)
         self._existing_ids = {effect: set(ids) for effect, ids in reading.effects.items()}
 
+    def check_redis_databases(self, used_by_node: Mapping[str, set[int]]) -> None:
+        """Raise RunError if a query asks a database of Redis that no program has used. It would always seem empty."""
+        expect = self._experiment.expect
+        for table, queries in (("effects", expect.effects), ("pending", expect.pending)):
+            for name, query in queries.items():
+                nodes = self._placement[self._service_of(query)] if query.redis else ()
+                used = sorted({number for node in nodes for number in used_by_node.get(node, ())})
+                if used and query.database not in used:
+                    raise RunError(
+                        f"expect.{table}.{name}: no program uses database {query.database} of Redis. "
+                        f"Add database = {' or '.join(map(str, used))}."
+                    )
+
     async def read(self, *, with_pending: bool = True) -> Reading:
         """Run all queries, and return their results or the first error.
 
@@ -69,9 +83,12 @@ class Queries:
             reading.effects[name] = sorted(row for row in result.rows if row not in existing)
         return reading
 
+    def _service_of(self, query: QueryTable) -> str:
+        return query.service or services_for(query, self._experiment.system, load_system)[0]
+
     async def _run_query(self, query: QueryTable) -> QueryResult:
         """Have the first listening replica of the query's service run it, and wait for the file with the result."""
-        service = query.service or services_for(query, self._experiment.system, load_system)[0]
+        service = self._service_of(query)
         listening = [node for node in self._placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")

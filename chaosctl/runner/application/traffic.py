@@ -8,13 +8,14 @@ Each client request has an ID, and a message that contains the ID belongs to tha
 no ID, but it belongs to the order whose ID was in the INSERT before it.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from itertools import count
 from typing import TypeVar
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic
+from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
 from chaosctl.analysis.history.records import MessageRow, MessageStatus
 from chaosctl.experiment.model import SystemTable, is_client
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -23,6 +24,7 @@ from chaosctl.faults.network.network import RESET
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import FollowedIds
+from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.stream import Frame
 
 MAX_REMEMBERED = 1024
@@ -43,20 +45,26 @@ class Traffic:
         self.journal = journal
         self.new_message_id = new_message_id
         self._server_kind_of_node = system.servers()
+        self._left_out = system.left_out_nodes()
+        self.redis_databases: defaultdict[str, set[int]] = defaultdict(set)
+        """The numbers of the databases that programs have used, by the node of the server."""
         self._followed_ids = FollowedIds()
         self._first_sent_ns: dict[str, int] = {}  # By request ID.
         self._request_ids: dict[tuple[str, int | None], frozenset[str]] = {}  # By client and msg_id.
         self._connection_numbers = count(1)
         self._unlabelled_reasons: set[str] = set()
 
-    def open(self, clients: Sequence[str], server: str) -> "Connection":
+    def open(self, clients: Sequence[str], server: str) -> "Connection | None":
         """Return the labeller for a new connection. `clients` are the nodes that may have opened it, usually one."""
+        if server in self._left_out or self._left_out.issuperset(clients):
+            return None
         decoder = Decoder(self._server_kind_of_node.get(server), self._followed_ids)
         return Connection(self, decoder, next(self._connection_numbers), clients, server)
 
     def saw_bypass(self, node: str, address: str) -> None:
         """Record that one of the user's programs has a connection that does not pass through the proxy."""
-        if node not in self._server_kind_of_node:  # Servers have helper processes, such as RabbitMQ's epmd.
+        # Servers have helper processes, such as RabbitMQ's epmd.
+        if node not in self._server_kind_of_node and node not in self._left_out:
             self.record_unlabelled(node, address, f"{node} is connected to {address}, past chaosctl and its faults.")
 
     def saw_refused_call(self, node: str, why: str) -> None:
@@ -105,11 +113,13 @@ class Traffic:
             (self._first_sent_ns[request_id] for request_id in ids if request_id in self._first_sent_ns), default=None
         )
 
-    def record_unlabelled(self, node: str, dest: str, why: str) -> None:
-        """Record traffic that no trigger can aim at, once for each reason."""
+    def record_unlabelled(
+        self, node: str, dest: str, why: str, event: type[UnlabelledTraffic | UnreadTraffic] = UnlabelledTraffic
+    ) -> None:
+        """Record traffic that has no proper labels, once for each reason."""
         if why not in self._unlabelled_reasons and len(self._unlabelled_reasons) < MAX_UNLABELLED:
             self._unlabelled_reasons.add(why)
-            self.journal.event(UnlabelledTraffic, node=node, dest=dest, why=why)
+            self.journal.event(event, node=node, dest=dest, why=why)
 
     def _follow(self, ids: frozenset[str]) -> None:
         """Follow the IDs of one request. A retry or an answer keeps the time of the first attempt."""
@@ -136,15 +146,17 @@ class Connection:
         """Announce each message in the data, and yield it with the offset at which it starts."""
         frames = self._decoder.feed(data, from_client=from_client)
         if len(self._clients) > 1:  # A message needs a known sender, so these get no labels.
-            if frames or self._decoder.unreadable:
+            if frames:
                 why = f"A program sent data to {self._server}, and hung up before chaosctl could tell which."
                 self._traffic.record_unlabelled(self._server, self._server, why)
             return
 
         (client,) = self._clients
         if reason := self._decoder.unreadable:
-            why = f"chaosctl cannot read the traffic between {client} and {self._server} ({reason})."
-            self._traffic.record_unlabelled(client, self._server, why)
+            why = f"Not read: the traffic between {client} and {self._server} ({reason}). Faults hit it by its turns."
+            self._traffic.record_unlabelled(client, self._server, why, UnreadTraffic)
+        if frames and from_client and isinstance(self._decoder.parser, RedisParser):
+            self._traffic.redis_databases[self._server].add(self._decoder.parser.database)
         source, dest = (client, self._server) if from_client else (self._server, client)
         for frame in frames:
             message = self._label_frame(frame, source, dest)

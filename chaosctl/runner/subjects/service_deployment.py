@@ -41,7 +41,7 @@ from chaosctl.services.linux.power_cut import cut_power, mount_power_cut_disks
 from chaosctl.services.linux.small_disk import enter_mount_namespace
 from chaosctl.services.linux.tcp_proxy import TcpProxy
 from chaosctl.services.servers.system import System
-from chaosctl.support.errors import MissingRequirement
+from chaosctl.support.errors import MissingRequirement, RunError
 
 if TYPE_CHECKING:
     from chaosctl.runner.runtimes.processes import Processes
@@ -118,8 +118,9 @@ class ServiceDeployment(Deployment):
             await self.recovery.read_finally(timeout_ns=0)
 
     def _report_unused_servers(self) -> None:
-        for name in self.parts.experiment.system.servers():
-            if name not in self._router.network.connected_nodes:
+        system = self.parts.experiment.system
+        for name in system.servers():
+            if name not in self._router.network.connected_nodes and name not in system.left_out_nodes():
                 why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
                 self.parts.journal.beyond_network_faults(name, why)
 
@@ -150,7 +151,16 @@ class EffectsDeployment(ServiceDeployment):
         """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
         await self._queries.ignore_existing_ids()
         await self._preflight.try_declared_operations(self.parts.recovery_timeout_ns)
-        await self._application.wait_for_first_effects()
+        try:
+            await self._application.wait_for_first_effects()
+        except RunError:
+            self._check_redis_databases()  # It has the better explanation.
+            raise
+        self._check_redis_databases()
+
+    def _check_redis_databases(self) -> None:
+        if self._router.labeller is not None:
+            self._queries.check_redis_databases(self._router.labeller.redis_databases)
 
     def make_driver(self, schedule: Schedule, search: Search | None) -> Driver:
         """Return `Trials` for a file with trials. Their client watches the outcome and messages of each request."""
@@ -182,7 +192,7 @@ def _programs_in_restart_order(parts: Parts) -> list[list[str]]:
     listening: list[str] = []
     workers: list[str] = []
     for name, service in parts.experiment.system.services.items():
-        if service.start and not (service.kind or service.stub or service.once):
+        if service.start and not (service.kind or service.stub or service.leave_out or service.once):
             (listening if service.ready else workers).extend(parts.placement[name])
     return [nodes for nodes in (listening, workers) if nodes]
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.effects import final_traces
-from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic
+from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.files.folder import VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.search_documents import EXPLORATION_FILE, ApplicationExploration, Finding
@@ -59,7 +59,7 @@ def explore_application(
     findings.sort(key=lambda finding: finding.verdict != "fail")  # Proven failures first.
 
     unlabelled_traffic = [event.why for event in events_of(run.recording, UnlabelledTraffic)]
-    refused_calls = [event.why for event in events_of(run.recording, CallRefused)]
+    traffic_notes = [event.why for event in events_of(run.recording, CallRefused, UnreadTraffic)]
     gaps = [*unlabelled_traffic, *search.gaps(), *confirmer.gaps]
     verdict, why = _decide_verdict(run, findings, gaps)
     expected = application.experiment.expect.verdict
@@ -77,7 +77,7 @@ def explore_application(
         tried=sum(not trial.missed for trial in search.finished_trials.values()),
         findings=findings,
         gaps=gaps,
-        not_tested=[*refused_calls, *_untested_notes(search, plan)],
+        not_tested=[*traffic_notes, *_untested_notes(search, plan)],
         first_finding_s=min(first_seen_s, default=None),
         search_s=end_ns / NS_PER_S,
         wall_s=time.monotonic() - started_s,
@@ -115,6 +115,7 @@ def _decide_verdict(
 def _untested_notes(search: FaultSearch, plan: Plan) -> list[str]:
     """Return sentences on what the exploration leaves out by design. Unlike gaps, they do not prevent a pass."""
     notes = list(search.selection.untested_notes)
+    notes += [f"{name} (leave_out)." for name, service in plan.experiment.system.services.items() if service.leave_out]
     if not plan.experiment.expect.pending:  # Queries that count unfinished work, such as a retry that awaits a timer.
         notes.append("Work that comes back after the final wait. Add [expect.pending] to see it.")
     notes.append("Two faults in one request, faults during a recovery, and load.")

@@ -44,8 +44,8 @@ class Clock(Protocol):
 class Labeller(Protocol):
     """Finds the messages in the traffic of an application, and gives each a label such as "POST /pay"."""
 
-    def open(self, clients: Sequence[str], server: str) -> "LabelledConnection":
-        """Begin to read a connection. `clients` has the node that opened it, or all that may have."""
+    def open(self, clients: Sequence[str], server: str) -> "LabelledConnection | None":
+        """Begin to read a connection, unless it is left out. `clients` are the nodes that may have opened it."""
 
     def saw_bypass(self, node: str, address: str) -> None:
         """Note that a node is connected to a server outside the experiment. No fault can affect that connection."""

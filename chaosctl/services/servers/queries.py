@@ -51,8 +51,10 @@ class RedisQuery(msgspec.Struct, frozen=True, tag="redis"):
     """A command, such as ["LLEN", "jobs"]."""
 
     redis: list[str]
+    database: int = 0
 
     def run(self, execute: Callable[..., object]) -> list[object]:
+        execute("SELECT", str(self.database))  # Always, because the last query may have left another one selected.
         result = execute(*self.redis)
         return list(result) if isinstance(result, list | set) else [result]
 
@@ -102,7 +104,9 @@ Query = SqlQuery | RedisQuery | QueueQuery | HttpQuery | CommandQuery
 def query_of(table: "QueryTable") -> Query:
     """Return the query that a valid table of the file describes. Its key is the tag of the type."""
     ((key, source),) = table.sources().items()
-    query: Query = msgspec.convert({"type": key, key: source, "answer": table.answer}, Query)
+    query: Query = msgspec.convert(
+        {"type": key, key: source, "answer": table.answer, "database": table.database}, Query
+    )
     return query
 
 

@@ -7,7 +7,7 @@ The runner creates a `Decoder` for each connection through the TCP proxy, and fe
     decoder.feed(b"$-1\r\n", from_client=False)         # One frame: "empty answer to GET user:*"
 
 A *frame* is one message with its place in the bytes. Its *label* says what the message does, without the values that
-differ between requests. Faults can aim at a label. Traffic that we cannot read, such as TLS, gets no frames.
+differ between requests. Faults can aim at a label. Traffic that we cannot read is cut by `turns.py`.
 """
 
 from functools import partial
@@ -19,6 +19,7 @@ from chaosctl.services.traffic.mariadb import MariaDbParser
 from chaosctl.services.traffic.postgresql import PostgreSqlParser
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Parsing, Unreadable
+from chaosctl.services.traffic.turns import Turns
 
 PARSERS: dict[str, type[Parser]] = {
     "postgresql": PostgreSqlParser,
@@ -38,16 +39,17 @@ class Decoder:
 
     def __init__(self, kind: str | None, ids: FollowedIds | None = None) -> None:
         self.unreadable: str | None = None
-        """Why no more frames will come, such as "TLS". It is set once."""
-        parser = PARSERS[kind]() if kind in PARSERS else HttpParser()
+        """Why the frames are only turns from now on, such as "TLS". It is set once."""
+        self.parser = parser = PARSERS[kind]() if kind in PARSERS else HttpParser()
         ids = ids or FollowedIds()
         self._client_stream = ByteStream(ids, partial(_read_client, parser))
         self._server_stream = ByteStream(ids, parser.read_server)
+        self._turns = Turns(ids)
 
     def feed(self, data: bytes, *, from_client: bool) -> list[Frame]:
         """Return the messages that end in these bytes, in order. Call it before you pass them on. It never raises."""
         if self.unreadable:
-            return []
+            return self._turns.feed(data, from_client=from_client)
         stream = self._client_stream if from_client else self._server_stream
         try:
             stream.feed(bytes(data))
@@ -55,6 +57,8 @@ class Decoder:
             self.unreadable = str(error)
         except (ValueError, IndexError):  # A field is missing or no number. The error's text could quote a secret.
             self.unreadable = "a malformed message"
+        if self.unreadable and not stream.frames:
+            return self._turns.feed(data, from_client=from_client)
         return stream.frames
 
 

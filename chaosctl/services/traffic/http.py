@@ -3,6 +3,9 @@
 A request's label is its method and its path, with `*` for the parts that vary: `POST /orders/*/pay`. Responses come in
 the order of the requests, and each is named after its request: `answer to POST /orders/*/pay`.
 
+An answer may go on for hours, as a stream of events does. So it ends with its first chunk, and each further chunk or
+event is a message of its own: `part of answer to GET /events`.
+
 h11 does the parsing. An `h11.Connection` expects to be the client or the server, and to finish one response before the
 next request. We only listen, and a client may send several requests without waiting. So each message gets a new
 `h11.Connection`, in the role of its receiver.
@@ -23,6 +26,10 @@ from chaosctl.services.traffic.stream import MAX_KEPT_BYTES, ByteStream, Parsing
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 """Requests with any other method may change something."""
 
+STREAM_TYPES = (b"text/event-stream", b"application/x-ndjson")
+"""In a body of these types, each line is a message."""
+
+_FIRST_WORD = re.compile(rb"[A-Z][A-Z/.01-]{0,19}")
 _FIRST_LINE = re.compile(rb"[A-Z-]{1,20} \S+ HTTP/1\.[01]|HTTP/1\.[01] ")
 
 
@@ -38,6 +45,7 @@ class HttpParser:
 
     def __init__(self) -> None:
         self._unanswered: deque[Request] = deque()
+        self._part_exchanges = count(-1, -1)  # Each part has its own, or it would get the IDs of all earlier ones.
 
     def read_client(self, stream: ByteStream) -> Parsing[None]:
         for exchange in count(1):
@@ -71,24 +79,48 @@ class HttpParser:
 
             is_error = head.status_code >= HTTPStatus.BAD_REQUEST
             answer = request.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK)
-            has_known_end = any(name in (b"content-length", b"transfer-encoding") for name, _ in head.headers)
-            if has_known_end:
+            headers = dict(head.headers)
+            if isinstance(_next_event(connection), h11.EndOfMessage):  # No body, whatever the headers say.
+                stream.end_message(answer)
+            elif b"transfer-encoding" in headers:
+                yield from self._read_chunks(stream, answer)
+            elif b"content-length" in headers:
                 yield from _read_body(stream, connection)
                 stream.end_message(answer)
             else:
                 # Such a body may end only when the connection closes. By then the proxy has forwarded all of it, and no
                 # fault could hit it. So the message counts as complete after its headers.
                 stream.end_message(answer)
+                while headers.get(b"content-type", b"").startswith(STREAM_TYPES):
+                    line = yield from stream.read_line()
+                    stream.end_message(self._part_of(answer) if line.strip() else None)
                 yield from _read_body(stream, connection)
+
+    def _read_chunks(self, stream: ByteStream, answer: Meaning) -> Parsing[None]:
+        """Read a chunked body (RFC 9112, section 7.1). h11 would not tell where in the stream a chunk ends."""
+        is_first = True
+        while size := int((yield from stream.read_line()).partition(b";")[0], 16):
+            yield from stream.read(size)
+            yield from stream.read_line()
+            stream.end_message(answer if is_first else self._part_of(answer))
+            is_first = False
+        while (yield from stream.read_line()).strip():  # Trailers.
+            pass
+        stream.end_message(answer if is_first else None)
+
+    def _part_of(self, answer: Meaning) -> Meaning:
+        return Meaning(answer.label and f"part of {answer.label}", next(self._part_exchanges), is_answer=True)
 
 
 def _read_head(stream: ByteStream, connection: h11.Connection) -> Parsing[object]:
     """Read the first line and the headers, and return h11's event for them."""
     # Check the first line here: h11 would wait for an empty line, which another protocol may never send.
-    first_byte = yield from stream.peek()
-    if not first_byte.isupper():
-        raise Unreadable("unknown protocol")
-    line = yield from stream.read_line()
+    line = b""
+    while not line.endswith(b" "):
+        line += yield from stream.read(1)
+        if not _FIRST_WORD.fullmatch(line.removesuffix(b" ")):
+            raise Unreadable("unknown protocol")
+    line += yield from stream.read_line()
     if not _FIRST_LINE.match(line):
         raise Unreadable("HTTP/2" if line.startswith(b"PRI * HTTP/2") else "unknown protocol")
     if line.startswith(b"HTTP/1.1 101"):

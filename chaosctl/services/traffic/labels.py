@@ -9,6 +9,7 @@ from enum import StrEnum
 
 import msgspec
 
+from chaosctl.support.masking import mask_bytes
 from chaosctl.support.text import shorten
 
 MAX_NAME_LENGTH = 60
@@ -83,7 +84,8 @@ class LabelList:
 
 def mask_name(name: bytes) -> str:
     """Return a path, key or queue name with `*` for each segment that is not made of words: `/orders/*/items`."""
-    text = name[:MAX_MASKED_BYTES].decode("ascii", errors="replace")
+    # Secrets go first: the steps below could leave a part of one, which nobody would recognise later.
+    text = mask_bytes(name[:MAX_MASKED_BYTES], replacement=b"*").decode("ascii", errors="replace")
     text = _UUID.sub("*", text)
     text = _EMAIL_ADDRESS.sub("*", text)
     text = _SEGMENT.sub(_mask_segment, text)

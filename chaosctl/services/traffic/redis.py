@@ -60,6 +60,8 @@ class RedisParser:
     """The parser of one connection."""
 
     def __init__(self) -> None:
+        self.database = 0
+        """The number that the client has selected."""
         self._exchanges = count(1)
         self._unanswered: deque[Meaning] = deque()
         self._queued_labels: LabelList | None = None  # The commands since MULTI. None outside a transaction.
@@ -92,6 +94,8 @@ class RedisParser:
         if verb in ("MONITOR", "SYNC", "PSYNC") or (verb == "CLIENT" and arguments[0].upper() == b"REPLY"):
             raise Unreadable("a mode without one reply per command")
 
+        if verb == "SELECT":
+            self.database = int(arguments[0])
         if verb == "MULTI":
             self._queued_labels = LabelList()
             self._queued_may_write = False

@@ -15,6 +15,7 @@ import msgspec
 
 from chaosctl.services.traffic.ids import FollowedIds
 from chaosctl.services.traffic.labels import Meaning
+from chaosctl.support.masking import mask_bytes
 
 T = TypeVar("T")
 
@@ -128,7 +129,7 @@ class ByteStream:
             frame = Frame(
                 start=self._message_start,
                 end=self._position,
-                label=meaning.label,
+                label=mask_bytes(meaning.label.encode(), replacement=b"*").decode(),
                 is_answer=meaning.is_answer,
                 commits=meaning.commits,
                 exchange=meaning.exchange,

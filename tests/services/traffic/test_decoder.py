@@ -126,6 +126,8 @@ def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> Decoded:
                 assert previous_end <= frame.start < frame.end <= len(chunk)
                 assert frame.label.isprintable()
                 previous_end = frame.end
+                if "unread" in frame.label:  # Turns do depend on the chunks.
+                    continue
                 frames.append(
                     f"turn {turn}, end {offset + frame.end}, exchange {frame.exchange}: {marked_labels([frame])}"
                 )
@@ -269,6 +271,52 @@ def test_a_short_id_counts_only_as_a_whole_word() -> None:
 )
 def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -> None:
     assert decode_in_chunks(kind, traffic, size=64 * 1024) == Decoded(frames=[], unreadable=reason)
+
+
+def test_an_unknown_protocol_is_cut_by_its_turns() -> None:
+    decoder = Decoder(None, FOLLOWED_IDS)
+    traffic = [
+        server_sends(b"220 mail\r\n"),
+        client_sends(f"MAIL {REQUEST_ID}\r\n".encode()),
+        client_sends(b"DATA\r\n"),
+        server_sends(b"250-"),
+        server_sends(b"250 ok\r\n"),
+        server_sends(REQUEST_ID.encode()),
+    ]
+    frames = [frame for from_client, data in traffic for frame in decoder.feed(data, from_client=from_client)]
+
+    assert marked_labels(frames) == [
+        "unread message",
+        "unread request!#",
+        "answer to unread request!",
+        "unread message#",
+    ]
+    assert frames[1].exchange == frames[2].exchange != frames[3].exchange
+
+
+EVENT = f"data: {REQUEST_ID}\n\n".encode()
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"Transfer-Encoding: chunked\r\n\r\n2\r\n:\n\r\n" + b"%x\r\n%s\r\n" % (len(EVENT), EVENT) * 2,
+        b"Content-Type: text/event-stream\r\n\r\n" + EVENT * 2,
+    ],
+    ids=["chunked", "until-closed"],
+)
+def test_each_event_of_a_stream_is_a_message(answer: bytes) -> None:
+    traffic = [client_sends(b"GET /events HTTP/1.1\r\nHost: a\r\n\r\n"), server_sends(b"HTTP/1.1 200 OK\r\n" + answer)]
+    labels = marked_labels(decode("http", traffic))
+    assert labels == ["GET /events", "answer to GET /events", *["part of answer to GET /events#"] * 2]
+
+
+@pytest.mark.parametrize("secret", ["plum-ladder-violet", "plum.X9z/ladder", "plum-ladder" * 9])
+def test_a_secret_is_in_no_label(secret: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOOK_TOKEN", secret)
+    monkeypatch.setenv("CHAOSCTL_SECRETS", "HOOK_TOKEN")
+    (frame,) = decode("http", [client_sends(f"GET /hooks/{secret} HTTP/1.0\r\n\r\n".encode())])
+    assert frame.label == "GET /hooks/*"
 
 
 HUGE_BYTES = 20_000_000

@@ -97,12 +97,19 @@ class PointReached(RunnerEvent):
 
 
 class UnlabelledTraffic(RunnerEvent):
-    """chaosctl cannot read a program's traffic, or the traffic bypasses it. So no fault can aim at these messages."""
+    """A program's traffic bypasses chaosctl, or its sender is unknown. So no fault can aim at these messages."""
 
     dest: str
     """The receiver: a node or an address."""
     why: str
     """A sentence for the user."""
+
+
+class UnreadTraffic(RunnerEvent):
+    """chaosctl cannot read a protocol, and cuts it into messages by its turns. The fields are as above."""
+
+    dest: str
+    why: str
 
 
 class CallRefused(RunnerEvent):
