@@ -192,7 +192,7 @@ def _programs_in_restart_order(parts: Parts) -> list[list[str]]:
     listening: list[str] = []
     workers: list[str] = []
     for name, service in parts.experiment.system.services.items():
-        if service.start and not (service.kind or service.stub or service.leave_out or service.once):
+        if not (service.kind or service.stub or service.leave_out or service.once or service.endpoints):
             (listening if service.ready else workers).extend(parts.placement[name])
     return [nodes for nodes in (listening, workers) if nodes]
 

@@ -105,18 +105,21 @@ class UnlabelledTraffic(RunnerEvent):
     """A sentence for the user."""
 
 
-class UnreadTraffic(RunnerEvent):
-    """chaosctl cannot read a protocol, and cuts it into messages by its turns. The fields are as above."""
+class TrafficNote(RunnerEvent):
+    """Something about a program's traffic that limits what the run has tested, but prevents no pass."""
+
+    why: str
+    """A sentence for the user."""
+
+
+class UnreadTraffic(TrafficNote):
+    """chaosctl cannot read a protocol, and cuts it into messages by its turns."""
 
     dest: str
-    why: str
 
 
-class CallRefused(RunnerEvent):
+class CallRefused(TrafficNote):
     """A container called an address outside its project, and chaosctl refused the connection."""
-
-    why: str
-    """A sentence for the user, with the address."""
 
 
 # Recovery. A *stepwise* run injects its faults one at a time, and waits after each until the system serves again.
