@@ -50,6 +50,10 @@ def explore(
             min=1, metavar="NUMBER", help="Test the first occurrences of repeated points and messages. Default: 3"
         ),
     ] = 3,
+    thorough: Annotated[bool, typer.Option("--thorough", help="For an application: try every message.")] = False,
+    only: Annotated[
+        list[str] | None, typer.Option(metavar="TEXT", help="For an application: only requests with this text.")
+    ] = None,
     workers: Workers = None,
     dask: Dask = None,
     overrides: Overrides = None,
@@ -63,12 +67,12 @@ def explore(
     experiment with few operations. chaosctl ignores its thresholds and its faults, except those of kind "operator". It
     writes an experiment file for each failure. If --limit or --time leaves faults untried, the verdict is never pass.
 
-    For your application, it repeats one request with a reset, a crash or a delay at each of its messages.
+    For your application, it repeats each request with resets, crashes, delays and races at its writes.
 
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
     limit_s = parse_seconds("--time", seconds) if seconds else None
-    options = ExploreOptions(pairs=pairs, limit=limit, seconds=limit_s, occurrences=occurrences)
+    options = ExploreOptions(pairs, limit, limit_s, occurrences, thorough, tuple(only or ()))
     file = find_experiment(experiment)
     loaded_experiment = load_file(file, catalogue(), overrides or [])
 
@@ -79,6 +83,8 @@ def explore(
         application = ApplicationFile(file, overrides or [], loaded_experiment, plan_on_processes)
         raise typer.Exit(_explore_application(application, options, results, as_json=as_json, as_html=as_html))
 
+    if thorough or only:
+        raise BadInput("--thorough and --only need an application. A pattern gets every fault anyway.")
     plan = plan_of(loaded_experiment, file, seed=None, simulate=True)
     pool = simulation_pool(try_schedule, dask, workers)
     seed = plan.experiment.seed or 0

@@ -34,9 +34,6 @@ from chaosctl.experiment.placeholders import ADDRESS_WORDS, placeholders
 from chaosctl.experiment.service import service_tables
 from chaosctl.experiment.values import TomlTable, duration_text
 
-APPLICATION_WORKLOAD = "application"
-"""The workload that sends an application's own operations."""
-
 DEFAULT_RATE = 10
 """Operations per second. Each causes many messages, and a single worker must keep up."""
 
@@ -82,6 +79,16 @@ def _sources_of(service: ServiceTable, load_system: LoadSystem) -> Collection[st
         return tuple(load_system(service.kind).queries)
     has_http_address = service.ready or service.endpoints
     return ("command", "get") if has_http_address else ("command",)
+
+
+def entry_candidates(system: TomlTable) -> list[str]:
+    """Return the programs that may get the requests of a scenario: they serve HTTP, and no other program calls them."""
+    programs = {name: table for name, table in service_tables(system).items() if not table.get("stub")}
+    serving = [name for name, table in programs.items() if table.get("ready") or table.get("endpoints")]
+    called = {
+        name for name in serving for caller in programs if caller != name and _knows_address(system, caller, name)
+    }
+    return [name for name in serving if name not in called] or serving
 
 
 def application_plan(

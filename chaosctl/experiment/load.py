@@ -110,7 +110,8 @@ def _parse_with_overrides(
     diagnostics.positions = locate(text)
     if application := find_application(data, diagnostics):
         # This file takes its system from another one. Load that one alone first, so its errors point to its own lines.
-        load_file(application, catalogue, data.get("set", []))
+        if not load_file(application, catalogue, data.get("set", [])).has_own_requests:
+            raise BadInput(f"{application}: trials need workload.scenario or [expect.effects]. Use `run`.")
         data = with_application(data, application)
     diagnostics.override_by_path, override_errors = apply_overrides(data, overrides)
     if override_errors:

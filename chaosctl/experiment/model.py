@@ -221,6 +221,8 @@ class ServiceTable(Table):
     """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
     leave_out: bool = False
     """The service only has to run. chaosctl chooses no fault for it or its connections, and does not read them."""
+    entry: bool = False
+    """The program gets the requests of `workload.scenario`. Default: the one with `ready` that no other one calls."""
     endpoints: list[str] | None = Field(None, min_length=1)
     """In place of `start` and `ready`: the addresses of nodes that already run, such as `["http://10.0.0.1:8080"]`."""
     kind: str | None = None
@@ -361,8 +363,9 @@ class SystemTable(TableWithOptions):
         return {node: kind for name, nodes in self.replicas().items() if (kind := kinds.get(name)) for node in nodes}
 
     def client_facing_services(self) -> list[str]:
-        """Return the services that clients talk to: those with operations, or the only one in any case."""
-        return [name for name, service in self.services.items() if service.operations or len(self.services) == 1]
+        """Return the services that clients talk to: those with operations, the entry, or the only one in any case."""
+        services = self.services
+        return [name for name, service in services.items() if service.operations or service.entry or len(services) == 1]
 
     def replicas(self) -> dict[str, list[str]]:
         """Return the nodes of each service. A `once` program has none, and is left out."""
@@ -527,6 +530,10 @@ CLIENT_TIMEOUT_S = 1.0
 """The default timeout of clients on a local network."""
 
 
+APPLICATION_WORKLOAD = "application"
+"""The workload that sends an application's own operations, or the requests of its scenario."""
+
+
 class WorkloadTable(TableWithOptions):
     """What the clients do. With a script, they do only that."""
 
@@ -549,6 +556,11 @@ class WorkloadTable(TableWithOptions):
     """Clients notice at once that their node was killed, as with a broken connection. Default for services: true."""
     script: list[ScriptStep] = []
     """Operations to send, one by one."""
+    scenario: list[str] | None = Field(None, min_length=1)
+    """For an application: a command, such as a test, that sends HTTP requests to `$BASE_URL` and ends with status 0.
+    It names what it creates after `$CHAOSCTL_ID`. In its arguments, these two are `{url}` and `{id}`."""
+    folder: str | None = None
+    """Where the scenario starts. Default: the folder of the experiment file."""
     _default_timeout: float = PrivateAttr(CLIENT_TIMEOUT_S)
 
     @property
@@ -575,6 +587,10 @@ class WorkloadTable(TableWithOptions):
 
 POWER_CUT = "lose-unsynced"
 """The value of a crash's `disk` key that simulates a power cut."""
+
+
+Race = Literal["twice", "two-users", "together"]
+"""Which second request a trial sends while it holds the first."""
 
 
 class Match(Table):
@@ -624,7 +640,8 @@ class FaultTable(Table):
     when: When | None = None
     """Starts at a message, event or point."""
     request: str | None = None
-    """In a file with `application`: the operation that is sent once for this fault, or `count` times."""
+    """In a file with `application`: the operation, or the request of the scenario, that is sent for this fault.
+    With `count`, the trial is repeated until it goes wrong."""
     target: str | list[str] | None = None
     """Affected nodes: names, a role, `leader`, `random`, `minority`, `all`."""
 
@@ -757,6 +774,10 @@ class ExpectTable(Table):
     """Queries that count all unfinished work. If they stay at 0 for the `settle` time, a missing effect is lost."""
     deadline: Duration | None = Field(None, gt=0)
     """Time after the end of the workload at which a missing effect is lost, even if work is pending."""
+    ignore: list[str] = []
+    """Tables, columns and stubs whose changes `explore` does not compare, such as `["audit_log", "user.last_*"]`."""
+    accept: dict[str, str] = {}
+    """Known findings of `explore`, each with the reason to accept it. The report prints the line to copy."""
     thresholds: list[Threshold] = []
     """Bounds for metrics."""
     runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]
@@ -843,8 +864,13 @@ class Experiment(Table):
 
     @property
     def is_application(self) -> bool:
-        """Whether there are named programs or effects. Then messages between services have labels."""
-        return self.system.has_named_programs or bool(self.expect.effects)
+        """Whether there are named programs or own requests. Then messages between services have labels."""
+        return self.system.has_named_programs or self.has_own_requests
+
+    @property
+    def has_own_requests(self) -> bool:
+        """Whether clients send requests whose meaning chaosctl does not know. It then looks at what they cause."""
+        return self.workload.kind == APPLICATION_WORKLOAD
 
     @property
     def has_trials(self) -> bool:
@@ -852,4 +878,4 @@ class Experiment(Table):
 
         No key says so directly. A file with `application` gets these three settings (trial_file.py).
         """
-        return bool(self.expect.effects) and self.stepwise and self.workload.rate == 0
+        return self.has_own_requests and self.stepwise and self.workload.rate == 0

@@ -20,9 +20,10 @@ import msgspec
 from chaosctl.experiment import application
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_plan
-from chaosctl.experiment.model import CLIENT_TIMEOUT_S, SINGLE_SERVICE_NAME, replica_names
+from chaosctl.experiment.model import APPLICATION_WORKLOAD, CLIENT_TIMEOUT_S, SINGLE_SERVICE_NAME, replica_names
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.service import DEFAULT_CHECKS, INTERFACES, service_tables
+from chaosctl.experiment.suggestions import nearest_name
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.type_hints import is_share
 from chaosctl.experiment.validation.tables import MAX_NODES
@@ -61,8 +62,10 @@ def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
 
     uses_default_plan = "faults" not in data and "script" not in workload  # A script gets no faults by default.
     workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
-    if data["expect"].get("effects"):
-        workload.setdefault("kind", application.APPLICATION_WORKLOAD)
+    if "scenario" in workload:
+        _add_entry(data["system"])
+    if _has_own_requests(data):
+        workload.setdefault("kind", APPLICATION_WORKLOAD)
         workload.setdefault("rate", application.DEFAULT_RATE)
     if tested_class:
         _add_server_workload(data, tested_class)
@@ -85,7 +88,7 @@ def _add_system_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
     services = service_tables(system)
     if "nodes" in system and list(services) != [SINGLE_SERVICE_NAME]:
         diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
-    if _has_named_programs(system) or data["expect"].get("effects"):
+    if _has_named_programs(system) or _has_own_requests(data):
         system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
     classes = {name: catalogue.find_system(service.get("kind")) for name, service in services.items()}
@@ -97,6 +100,14 @@ def _add_system_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
     ((name, server_class),) = classes.items()
     _add_node_count(data, name, server_class)
     return server_class
+
+
+def _add_entry(system: TomlTable) -> None:
+    """Choose the program that gets the requests of the scenario, if the file does not and only one can."""
+    services = service_tables(system)
+    candidates = application.entry_candidates(system)
+    if len(candidates) == 1 and not any(service.get("entry") for service in services.values()):
+        services[candidates[0]]["entry"] = True
 
 
 def _add_server_defaults(service: TomlTable, server_class: SystemClass, *, is_tested: bool) -> None:
@@ -241,6 +252,21 @@ def _has_named_programs(system: TomlTable) -> bool:
     """Return what `SystemTable.has_named_programs` will be."""
     services = service_tables(system)
     return len(services) > 1 or any(name != SINGLE_SERVICE_NAME and "kind" not in services[name] for name in services)
+
+
+def _has_own_requests(data: TomlTable) -> bool:
+    """Return whether requests are judged by what they cause, and not as the operations of a standard workload.
+
+    Without effects and a scenario, the operations must be none of the standard ones, and a server must show changes.
+    """
+    if data["expect"].get("effects") or "scenario" in data["workload"]:
+        return True
+    operations = _first_operations(data["system"])
+    if not isinstance(operations, dict) or "kind" in data["workload"]:
+        return False
+    standard_names = [name for interface in INTERFACES.values() for name in interface.operations]
+    is_standard = any(name in standard_names or nearest_name(name, standard_names) for name in operations)
+    return not is_standard and any("kind" in service for service in service_tables(data["system"]).values())
 
 
 def _first_operations(system: TomlTable) -> object:

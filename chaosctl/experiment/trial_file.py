@@ -22,17 +22,20 @@ from chaosctl.experiment.service import expand_short_form, service_tables, write
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_file
+from chaosctl.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.experiment.values import TomlTable, toml_assignments
-from chaosctl.support.errors import BadInput
 from chaosctl.support.user_code import is_user_file
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
 """The keys that come from the application's file."""
 
-INHERITED_EXPECT_KEYS = ("effects", "outcomes", "pending", "deadline")
+INHERITED_WORKLOAD_KEYS = ("timeout", "scenario", "folder")
 
-CLIENT_TIMEOUT = "3s"
-"""Longer than under load, because a trial often sends the first request to a program that has just started."""
+CLIENT_TIMEOUT = "10s"
+"""Longer than under load, because a trial may hold a request, or send it to a program that has just started."""
+
+RECOVERY_TIMEOUT = "30s"
+"""The usual default would grow with that timeout."""
 
 
 def trial_file(
@@ -76,14 +79,9 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
 
 
 def with_application(data: TomlTable, file: Path) -> TomlTable:
-    """Return `data` with the system and the effects of the application's `file`, which must be valid.
-
-    Raises BadInput if the file has no effects.
-    """
+    """Return `data` with the system, the requests and the effects of the application's `file`, which must be valid."""
     application = _read(file)
     apply_overrides(application, data.get("set", []))
-    if not application.get("expect", {}).get("effects"):
-        raise BadInput(f"{file}: following one request needs [expect.effects]. Use `run`.")
 
     # Programs start relative to the application's file, which may be in another folder than this one.
     # "{data}" is no path: it stands for a folder that chaosctl makes for each node.
@@ -96,16 +94,22 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     absolute_compose_files(application["system"], file.parent.resolve())
     write_short_form(application["system"])  # The keys of this file and its overrides come on top.
 
-    inherited = {key: value for key, value in application.items() if key in INHERITED_TOP_LEVEL_KEYS}
-    inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT_KEYS}
-    timeout = application.get("workload", {}).get("timeout", CLIENT_TIMEOUT)
-    inherited["workload"] = {"rate": 0, "timeout": timeout}  # Clients send only the requests of the trials.
+    inherited: TomlTable = {"recovery_timeout": RECOVERY_TIMEOUT} | _only(application, INHERITED_TOP_LEVEL_KEYS)
+    inherited["expect"] = _only(application.get("expect", {}), APPLICATION_KEYS)
+    workload = _only(application.get("workload", {}), INHERITED_WORKLOAD_KEYS)
+    if "scenario" in workload:
+        workload["folder"] = str((file.parent / workload.get("folder", "")).resolve())
+    inherited["workload"] = {"rate": 0, "timeout": CLIENT_TIMEOUT} | workload  # Clients send only what trials need.
     # Trials run one at a time, and each waits for the recovery. So the run needs no grace period after the last one.
     # The empty list keeps a file without a trial from getting the default faults.
     inherited |= {"stepwise": True, "grace": "0s", "faults": []}
 
     own = {key: value for key, value in data.items() if key not in ("application", "set")}
     return _merge(inherited, own)
+
+
+def _only(table: TomlTable, keys: Sequence[str]) -> TomlTable:
+    return {key: value for key, value in table.items() if key in keys}
 
 
 def _read(file: Path) -> TomlTable:

@@ -12,7 +12,7 @@ from typing import Any, Literal, Self
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.experiment.latency import ConstantSampler, sampler
-from chaosctl.experiment.model import Latency, Match, When
+from chaosctl.experiment.model import Latency, Match, Race, When
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import Duration, DurationRange, Range, Share
 from chaosctl.faults.control import Control
@@ -36,6 +36,9 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_BURST_NS = 10 * NS_PER_S
 """A burst ends after this time even if it has resets left: a program whose pool is empty sends no more messages."""
+
+RACE_DELAY_S = 0.001
+"""Only separates the held message from those before it. The trial decides how long it waits."""
 
 
 class LinkFault(Fault):
@@ -208,12 +211,16 @@ class Delay(LinkFault):
     """Delay, or a range such as `{ random = ["10ms", "50ms"] }`."""
     latency: Latency | None = None
     """Distribution of the delay, in place of `amount`."""
+    race: Race | None = None
+    """In a trial: holds the message until a second request has ended, or waits for a lock. That is the same request
+    (`twice`), the same one of another copy of the scenario (`two-users`), or one that the scenario sends `together`
+    with it."""
 
     @model_validator(mode="after")
     def _check_amount(self) -> Self:
         if self.amount is not None and self.latency is not None:
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
-        if self.amount is None and self.latency is None and self.until is None:
+        if self.amount is None and self.latency is None and self.until is None and self.race is None:
             raise ValueError('needs `amount`, such as "100ms". Or use `latency` or `until`.')
         return self
 
@@ -222,6 +229,8 @@ class Delay(LinkFault):
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
+        elif self.race is not None:
+            effect.delay = ConstantSampler(RACE_DELAY_S)
         else:
             effect.held = True
 

@@ -19,7 +19,7 @@ from collections import Counter
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.experiment.model import When
 from chaosctl.faults.control import Control
-from chaosctl.faults.network.labelled import LabelledMessage
+from chaosctl.faults.network.labelled import LabelledMessage, has_label
 from chaosctl.faults.network.link import LinkEnds
 from chaosctl.faults.points import TriggerPoint
 from chaosctl.faults.targets import name_matcher
@@ -66,7 +66,7 @@ class Trigger:
         if not self._is_source(message.source) or not self._is_dest(message.dest):
             return False
         self._seen_labels.add(message.label)
-        if message.label != self.when.message:
+        if not has_label(message.label, self.when.message or ""):
             return False
         # Late messages of an earlier request carry an ID too. Only requests sent since the trigger's creation count.
         is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns

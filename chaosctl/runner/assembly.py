@@ -32,7 +32,7 @@ from chaosctl.runner.workloads.script import Script
 from chaosctl.support.units import to_ns
 
 if TYPE_CHECKING:
-    from chaosctl.runner.drivers.trials import Search
+    from chaosctl.runner.trials.driver import Search
 
 
 class Site(NamedTuple):

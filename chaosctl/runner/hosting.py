@@ -25,7 +25,7 @@ from chaosctl.support import garbage_collector, progress
 from chaosctl.support.units import NS_PER_S
 
 if TYPE_CHECKING:
-    from chaosctl.runner.drivers.trials import Search
+    from chaosctl.runner.trials.driver import Search
 
 # ruff: noqa: PLC0415 - the runtimes are imported on demand.
 

@@ -39,7 +39,11 @@ def resolve_programs(experiment: Experiment, toml_file: Path) -> Experiment:
     _check_namespaces(experiment, toml_file)
 
     faults = [_resolve_fault(fault, toml_file, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
-    return experiment.model_copy(update={"system": system, "faults": faults})
+    workload = experiment.workload
+    if workload.scenario:
+        command, folder = _resolve_in_folder(workload.scenario, workload.folder, toml_file, "workload", "scenario")
+        workload = workload.model_copy(update={"scenario": command, "folder": folder})
+    return experiment.model_copy(update={"system": system, "faults": faults, "workload": workload})
 
 
 # What this machine must have.
@@ -132,19 +136,24 @@ def _resolve_start(service: ServiceTable, toml_file: Path, key: str) -> dict[str
     if service.folder == "{data}":  # The node's data folder does not exist before the run.
         return {"start": _resolve_installed_command(service.start, toml_file, f"{key}.start")}
 
-    base = toml_file.parent if toml_file.is_file() else Path()
-    folder = (base / (service.folder or "")).absolute()
-    if not os.path.isdir(folder):
-        raise BadInput(f"{toml_file}: {key}.folder: no such folder: {folder}.")
+    start, folder = _resolve_in_folder(service.start, service.folder, toml_file, key, "start")
+    return {"start": start, "folder": folder}
 
-    absolute_command = _resolve_installed_command(
-        _with_absolute_paths(service.start, [folder]), toml_file, f"{key}.start"
-    )
+
+def _resolve_in_folder(
+    command: list[str], given_folder: str | None, toml_file: Path, table: str, key: str
+) -> tuple[list[str], str]:
+    """Return a command and the folder in which it starts, with absolute paths. Errors name `table` and `key`."""
+    base = toml_file.parent if toml_file.is_file() else Path()
+    folder = (base / (given_folder or "")).absolute()
+    if not os.path.isdir(folder):
+        raise BadInput(f"{toml_file}: {table}.folder: no such folder: {folder}.")
+
+    absolute_command = _resolve_installed_command(_with_absolute_paths(command, [folder]), toml_file, f"{table}.{key}")
     # Keep the absolute paths only for the program and its script, and restore the other words as the user wrote them.
     # Otherwise `npm start` would break in a folder that happens to contain a file called start.
     first_argument = 2 if _script_of(absolute_command) else 1
-    start = [*absolute_command[:first_argument], *service.start[first_argument:]]
-    return {"start": start, "folder": str(folder)}
+    return [*absolute_command[:first_argument], *command[first_argument:]], str(folder)
 
 
 def _resolve_fault(fault: FaultTable, toml_file: Path, key: str) -> FaultTable:

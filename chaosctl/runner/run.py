@@ -27,7 +27,7 @@ from chaosctl.runner.result import RunResult, RunStatus, make_recording
 from chaosctl.support.errors import require_linux
 
 if TYPE_CHECKING:
-    from chaosctl.runner.drivers.trials import Search
+    from chaosctl.runner.trials.driver import Search
 
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""

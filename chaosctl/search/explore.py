@@ -58,6 +58,10 @@ class ExploreOptions:
     seconds: float | None = None
     occurrences: int = 3
     """Faults are placed only at the first few occurrences of each point and message."""
+    is_thorough: bool = False
+    """For an application: whether every message gets faults, and not only one of each group."""
+    only: tuple[str, ...] = ()
+    """For an application: only requests whose name contains one of these texts get trials."""
 
 
 @dataclass

@@ -87,9 +87,11 @@ def test_operations_decide_the_checks_in_both_forms_of_a_service(table, operatio
     assert load(dump(experiment), catalogue()) == experiment
 
 
-def test_operations_that_nothing_judges_are_an_error():
+def test_operations_need_effects_unless_a_server_shows_their_changes():
+    assert load_file(SHOP, catalogue(), ["expect={}"]).has_own_requests
+    api = '{ start = ["api"], ready = "http://{listen:80}/", operations.order = { post = "/" } }'
     with pytest.raises(BadInput, match=re.escape("[expect.effects]")):
-        load_file(SHOP, catalogue(), ["expect={}"])
+        load_file(SHOP, catalogue(), ["expect={}", "system.environment={}", f"system.services={{ api = {api} }}"])
 
 
 @pytest.mark.parametrize(
@@ -98,6 +100,9 @@ def test_operations_that_nothing_judges_are_an_error():
         ('system.environment.DATABASE="{db:5433}"', "write {db:5432}"),
         ('system.environment.BROKER="{brokr:6379}"', 'Did you mean "broker:6379"'),
         ("system.services.db.kind=postgres", 'Did you mean "postgresql"'),
+        ('workload.scenario=["test", "{uri}"]', 'Did you mean "url"'),
+        ("system.services.api.entry=true", "needs workload.scenario"),
+        ('expect.accept={ "order, race: stock" = "WHY" }', "needs the reason"),
         ("system.services.broker.replicas=2", "must be 1"),
         ("system.services.db.options.isolation=linear", "serializable"),
         ('system.services.api.endpoints=["http://a:80"]', "cannot stand beside services that chaosctl starts"),

@@ -13,7 +13,7 @@ from rich.console import Console
 
 from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.analysis.history.files.search_documents import EXPLORATION_FILE, ApplicationExploration, Finding
-from chaosctl.analysis.history.request_flow import request_flow
+from chaosctl.analysis.history.request_flow import request_flow, trial_flow
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS, Arrow
@@ -92,14 +92,31 @@ def test_id_from_the_answer_belongs_to_the_same_request(request_id):
     assert len(lines_of(run, request_id)) == 4
 
 
-@pytest.mark.parametrize(("key", "is_shown"), [("A", True), ("B", False)])
-def test_message_without_an_id_belongs_to_the_request_whose_trial_hit_it(key, is_shown):
-    run = shop().message(110, "worker-1", "db", type="UPDATE jobs", connection=1, exchange=1)
-    run.fault(110, 110, "reset")
-    run.message(110, "", "", "dropped", id=run.messages[-1].id, faults=[0])
-    trial = {"key": key, "ids": [key], "missed": "", "surplus": [], "unserved": []}
-    run.event(200, "runner", "trial_ended", role="runner", trial=trial)
-    assert ("worker -> db: UPDATE jobs (connection reset)" in lines_of(run)) == is_shown
+def add_trial(run, messages, **fields):
+    trial = {"fault": "f", "request": "order", "key": "A", "messages": [row.id for row in messages]} | fields
+    return run.event(900, "runner", "trial_ended", role="runner", trial=trial)
+
+
+def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matter():
+    run = shop()
+    for at_ms, label in enumerate(
+        [*(f"SELECT other_table_{n}" for n in range(9)), "SELECT stock", "UPDATE stock"], 110
+    ):
+        run.message(at_ms, "api", "db", type=label, connection=1, exchange=1)
+    run.fault(120, 121, "delay", details={"race": "twice"})
+    run.message(190, "", "", "delivered", id=run.messages[-1].id, faults=[0])
+    run.message(150, "api", "db", type="UPDATE stock", connection=2, exchange=1)
+    symptom = {"kind": "race", "title": "", "subjects": ["stock.count"]}
+    add_trial(run, run.messages, second_messages=[run.messages[-1].id], symptom=symptom)
+
+    steps = [row.step for row in diagram_of_request(trial_flow(run.recording, 0)).rows()]
+    assert [f"{step.senders[0]}: {step.text}" for step in steps] == [
+        "client: order",
+        "first: 9 reads",
+        "first: SELECT stock",
+        "first: UPDATE stock (held)",
+        "second: UPDATE stock",
+    ]
 
 
 def test_unknown_request_has_no_lines():
@@ -133,16 +150,19 @@ def test_every_report_of_a_failed_run_shows_the_request(store):
 
 
 def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(store):
-    run = store(paid_twice(), {"verdict": "pass"})
-    texts = dict.fromkeys(("title", "why", "observed", "file"), HOSTILE_TEXT)
+    recording = paid_twice()
+    run = store(add_trial(recording, recording.messages), {"verdict": "pass"})
+    texts = dict.fromkeys(("title", "cause", "file"), HOSTILE_TEXT)
     exploration = ApplicationExploration(
         **dict.fromkeys(("experiment", "folder", "why"), HOSTILE_TEXT),
-        **dict.fromkeys(("messages", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),
+        **dict.fromkeys(("requests", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),
         verdict="fail",
         expected="pass",
         exit_code=1,
         is_interrupted=False,
-        findings=[Finding(verdict="fail", faults=[HOSTILE_TEXT] * 2, request_id=name, **texts) for name in "AB"],
+        findings=[Finding(verdict="fail", faults=[HOSTILE_TEXT] * 2, details=[HOSTILE_TEXT], trial=0, **texts)] * 2,
+        accepted=[HOSTILE_TEXT],
+        remarks=[HOSTILE_TEXT],
         gaps=[HOSTILE_TEXT],
         not_tested=[],
     )

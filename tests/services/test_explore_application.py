@@ -2,8 +2,7 @@
 
 The application is the shop in planted_application.py, which explains the bugs. The tests read the result as JSON:
 
-    findings   the bugs that were found, each with the `file` of a regression test. The search ran that file
-               `repeated` times, and it failed `reproduced` times.
+    findings   the bugs that were found, each with the `file` of a regression test if it happened again
     gaps       the reasons why the search is incomplete
 """
 
@@ -65,12 +64,11 @@ def write_shop(bug):
 
 
 def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
-    result = explore(write_shop("twice"), "--limit=4")
+    result = explore(write_shop("twice"), "--limit=1")
     (finding,) = result["findings"]
     assert result["exit_code"] == ExitCode.REGRESSED
     assert finding["title"] == '"payment" happened twice.'
-    assert finding["faults"][0].startswith("reset at bank -> worker")
-    assert finding["reproduced"] == finding["repeated"] > 0
+    assert "at bank -> worker: answer to POST" in finding["faults"][0]
     assert f"chaosctl run {finding['file']}" in run_chaosctl("report").stdout
 
 
@@ -85,7 +83,6 @@ def test_a_rare_compensation_is_explored_and_an_outcome_that_never_occurs_is_nam
     )
     (finding,) = result["findings"]
     assert finding["title"] == '"refund" happened twice.'
-    assert finding["reproduced"] == finding["repeated"] > 0
     assert 'The outcome "gift"' in str(result["not_tested"])
 
     write_shop("none")
@@ -158,7 +155,6 @@ def test_a_missing_effect_without_evidence_is_unknown():
 def test_the_written_file_has_a_fault_that_fails_every_time():
     (finding,) = explore(write_shop("twice-at-times"), "--limit=2")["findings"]
     assert len(finding["faults"]) == 2
-    assert finding["reproduced"] == finding["repeated"] > 0
     assert "answer to POST" in Path(finding["file"]).read_text()
 
 

@@ -7,22 +7,22 @@ An *exchange* is a command with its answer, a whole transaction, or a delivery w
 of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
 brings in its BEGIN and COMMIT.
 
-Some work refers to the request only by another key, such as the number of a row, and is usually not found. The
-exception is the message at which a trial aims its fault, which is always included.
+Some work refers to the request only by another key, such as the number of a row, and is not found under load. A trial
+has the application to itself, so all its messages are known.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.history.effects import attempts_of
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import END_OF_TIME, FaultRow, MessageRow
-from chaosctl.analysis.history.trials import TrialEnded
+from chaosctl.analysis.history.records import FaultRow, MessageRow
+from chaosctl.analysis.history.trials import TrialRecord, trials_of
 
 CLIENT = "client"
 
@@ -45,6 +45,8 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it looks like a retry: it follows a fault, and an earlier exchange had the same message."""
     is_routine: bool
     """Whether it tells a reader nothing: a BEGIN or a plain confirmation that arrived."""
+    is_clue: bool
+    """Whether it names a table that a trial has left wrong."""
 
 
 Step = Hop | FaultPeriod
@@ -66,11 +68,25 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
     It has no steps if no message carried the ID. Raises BadInput if the message log is damaged.
     """
     messages = _messages_of_request(recording, _ids_of_request(recording, request_id))
+    return _flow(recording, request_id, messages, trial=None)
+
+
+def trial_flow(recording: Recording, position: int) -> RequestFlow:
+    """Return the flow of a trial, given its position in the run. Raises BadInput if the message log is damaged."""
+    trials = trials_of(recording)
+    if not 0 <= position < len(trials):
+        return RequestFlow("", steps=[], faults=[])
+    trial = trials[position]
+    wanted = set(trial.messages)
+    messages = _join_rows(row for row in recording.messages() if row.id in wanted)
+    return _flow(recording, trial.key, messages, trial)
+
+
+def _flow(recording: Recording, request_id: str, messages: list["_Message"], trial: TrialRecord | None) -> RequestFlow:
     if not messages:
         return RequestFlow(request_id, steps=[], faults=[])
-
     faults = _faults_of_request(Phases.of(recording).faults, messages)
-    hops = list(_hops_of(recording, messages, faults))
+    hops = list(_hops_of(recording, messages, faults, trial))
     shown_on_hops = {hop.fault.occurrence for hop in hops if hop.fault}
     steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in shown_on_hops)]
     return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
@@ -83,6 +99,9 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     """
     if recording.info.workload != "application":
         return None
+    if trials := trials_of(recording):
+        flow = trial_flow(recording, next((position for position, each in enumerate(trials) if each.symptom), 0))
+        return flow if flow.steps else None
     attempts = attempts_of(recording)
     id_by_row = {attempt.row.index: attempt.key for attempt in attempts}
     cited = [index for evidence in (failed.evidence if failed else ()) for index in evidence.operations]
@@ -90,8 +109,8 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     if not ids:
         start_ns = Phases.of(recording).faults_start_ns or 0
         ids = [attempt.key for attempt in attempts if attempt.row.time > start_ns]
-    flow = request_flow(recording, str(ids[0])) if ids else None
-    return flow if flow and flow.steps else None
+    first = request_flow(recording, str(ids[0])) if ids else None
+    return first if first and first.steps else None
 
 
 # Finding the messages and faults of a request in the logs.
@@ -101,7 +120,7 @@ class _Message(msgspec.Struct):
     """The rows of one message, joined."""
 
     sent: MessageRow
-    is_first_with_id: bool
+    is_first_with_id: bool = False
     """Whether it brought the request's ID into its exchange."""
     fault_occurrences: set[int] = set()
     is_lost: bool = False
@@ -125,50 +144,37 @@ def _ids_of_request(recording: Recording, request_id: str) -> set[str]:
     return {str(client_id), *answered_ids}
 
 
-def _first_rows_with_id(recording: Recording, request_ids: set[str]) -> dict[_Exchange, MessageRow]:
-    """Return the exchanges of a request, each with its first message that has an ID or that the trial's fault hit."""
-    first_rows: dict[_Exchange, MessageRow] = {}
-    hit_message_id = _message_hit_in_trial(recording, request_ids)
-    for row in recording.messages():
-        was_hit = row.id == hit_message_id and row.status == "sent"
-        if was_hit or request_ids.intersection(row.ids):
-            first_rows.setdefault(_exchange_of(row), row)
-    return first_rows
-
-
 def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[_Message]:
     """Return the messages of a request's exchanges. The ID may appear late in one, so this reads the log twice."""
-    first_with_id = _first_rows_with_id(recording, request_ids)
+    first_with_id: dict[_Exchange, MessageRow] = {}
+    for row in recording.messages():
+        if request_ids.intersection(row.ids):
+            first_with_id.setdefault(_exchange_of(row), row)
 
     # An exchange may begin long before the request, as when a worker waits on an empty queue. So leave out all
     # messages from before the ID first appeared.
     start_ns = min((row.time for row in first_with_id.values()), default=0)
+    messages = _join_rows(
+        row
+        for row in recording.messages()
+        if row.status != "sent" or (row.time >= start_ns and _exchange_of(row) in first_with_id)
+    )
+    for message in messages:
+        message.is_first_with_id = message.sent.id == first_with_id[_exchange_of(message.sent)].id
+    return messages
+
+
+def _join_rows(rows: Iterable[MessageRow]) -> list[_Message]:
+    """Return the messages that these rows send, with what has become of them."""
     messages: dict[int, _Message] = {}
-    for row in recording.messages():
-        if row.status == "sent" and row.time >= start_ns and _exchange_of(row) in first_with_id:
-            is_first_with_id = row.id == first_with_id[_exchange_of(row)].id
-            messages[row.id] = _Message(row, is_first_with_id)
+    for row in rows:
+        if row.status == "sent":
+            messages[row.id] = _Message(row)
         message = messages.get(row.id)
         if message is not None:
             message.fault_occurrences.update(row.faults)
             message.is_lost |= row.status == "dropped"
     return list(messages.values())
-
-
-def _message_hit_in_trial(recording: Recording, request_ids: set[str]) -> int | None:
-    """Return the number of the first message that the fault of this request's trial hit, if it had a trial."""
-    trials = [event.trial for event in events_of(recording, TrialEnded)]
-    if not any(trial.key in request_ids and not trial.missed for trial in trials):
-        return None
-
-    sent_ns = min(
-        (attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in request_ids), default=END_OF_TIME
-    )
-    # Trials do not overlap, so the first fault after the request was sent belongs to this trial.
-    fault = next((fault.row for fault in Phases.of(recording).faults if fault.start_ns >= sent_ns), None)
-    if fault is None:
-        return None
-    return next((row.id for row in recording.messages() if fault.occurrence in row.faults), None)
 
 
 def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Message]) -> list[FaultPeriod]:
@@ -195,32 +201,48 @@ def _faults_of_request(faults: Sequence[FaultPeriod], messages: Sequence[_Messag
     return crashes[:1]
 
 
-def _hops_of(recording: Recording, messages: Iterable[_Message], faults: Sequence[FaultPeriod]) -> Iterator[Hop]:
-    """Yield a hop for each message."""
+def _hops_of(
+    recording: Recording, messages: Sequence[_Message], faults: Sequence[FaultPeriod], trial: TrialRecord | None
+) -> Iterator[Hop]:
+    """Yield a hop for each message. In a race, the program that is held has a name for each request."""
     services = {node: service for service, nodes in recording.info.placement.items() for node in nodes}
+    second_messages = set(trial.second_messages if trial else ())
+    held = [services.get(each.sent.process) for each in messages if each.fault_occurrences and second_messages]
+    subjects = trial.symptom.subjects if trial and trial.symptom else []
+    wrong_tables = {subject.partition(".")[0] for subject in subjects}
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By sender, receiver and type of message.
     for message in messages:
         sent = message.sent
-        sender = services.get(sent.process, CLIENT)
-        receiver = services.get(sent.dest, CLIENT)
+        names = dict.fromkeys(held[:1], "second" if sent.id in second_messages else "first")
+        sender, receiver = (services.get(node, CLIENT) for node in (sent.process, sent.dest))
+        sender, receiver = names.get(sender, sender), names.get(receiver, receiver)
         first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
         yield Hop(
             start_ns=sent.time,
             sender=sender,
             receiver=receiver,
-            label=sent.type,
+            label=_label_of(sent),
             is_answer=sent.is_answer,
             commits=sent.commits,
             is_lost=message.is_lost,
             fault=next((fault.row for fault in faults if fault.row.occurrence in message.fault_occurrences), None),
             is_repeated=first_exchange != _exchange_of(sent) and follows_fault,
             is_routine=_is_routine(message),
+            is_clue=not wrong_tables.isdisjoint(sent.type.split()),
         )
 
 
 def _is_routine(message: _Message) -> bool:
-    """Return whether a message is a BEGIN or a plain confirmation that neither met a fault nor brought the ID."""
+    """Return whether a message is a BEGIN or a plain answer that neither met a fault nor brought the ID."""
     if message.fault_occurrences or message.is_lost or message.is_first_with_id:
         return False
-    return message.sent.type.startswith(("BEGIN", "answer to "))  # Errors and empty answers have other labels.
+    return message.sent.type.startswith(("BEGIN", "answer to ", "empty answer to "))
+
+
+def _label_of(sent: MessageRow) -> str:
+    """Return the label of a message. An answer to a client says only how the request has ended."""
+    if sent.connection or not sent.is_answer:
+        return sent.type
+    status = re.search(rb'"status ([0-9]{3})"', bytes(sent.body))
+    return status[1].decode() if status else "error" if sent.type == "error" else "ok"

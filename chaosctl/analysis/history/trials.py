@@ -1,34 +1,59 @@
-"""The record of a trial, and what went wrong in it.
+"""The record of a trial, and what went wrong in it: its *symptom*.
 
-One run has many trials, and the IDs of the requests keep them apart.
-
-An *effect* is something that a request should cause, such as a payment. A *contract* says which effects an operation
-must have, and a *trace* counts the effects that were found for one ID. `effects.py` defines these.
+The runner judges each trial when its work has ended, by its changes (`changes.py`) and its declared effects
+(`effects.py`). An effect may still happen twice much later. The IDs of the requests then show which trial is to blame.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Literal, NamedTuple
+from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
-from chaosctl.analysis.history.effects import Contract, Trace
+from chaosctl.analysis.history.effects import Contract, Trace, final_reading, final_traces
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.records import UnservedOperation
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+
+SymptomKind = Literal["wiped", "stuck", "lost", "doubled", "race", "half done", "scenario fails"]
+"""The worst comes first. Work is "lost" if the client was told that all is well, and otherwise "half done"."""
 
 
-class TrialRecord(msgspec.Struct, frozen=True, kw_only=True):
+class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is wrong after a trial."""
+
+    kind: SymptomKind
+    title: str
+    details: list[str] = []
+    """More sentences on what was found."""
+    subjects: list[str] = []
+    """The tables, columns, stubs and effects that are wrong."""
+    stopped_before: str = ""
+    """For lost work: the first of the request's usual writes that did not happen."""
+    doubt: str = ""
+    """Why this may be no bug, and what to change. Empty if it is proven."""
+
+
+class TrialRecord(msgspec.Struct, kw_only=True, omit_defaults=True):
     """What the runner saw during one trial."""
 
+    fault: str
+    request: str
     key: str
-    """The ID that the client chose for the request."""
-    ids: list[str]
-    """All IDs that appeared during the trial, those of later requests included."""
-    missed: str
+    """The ID of the request."""
+    ids: list[str] = []
+    """All IDs that appeared in the effects during the trial."""
+    missed: str = ""
     """Why the fault did not happen; empty if it did."""
-    surplus: list[str]
-    """The operations for which the application created more IDs than it got requests, such as two orders for one."""
-    unserved: list[UnservedOperation]
-    """What did not work again after the fault."""
+    answers: list[str] = []
+    """The status of each request that was sent, the retries included."""
+    symptom: Symptom | None = None
+    remark: str = ""
+    """What was unusual but allowed."""
+    messages: list[int] = []
+    """The messages of the trial, without polls."""
+    second_messages: list[int] = []
+    """Those that belong to the second request of a race."""
 
 
 class TrialEnded(RunnerEvent):
@@ -37,61 +62,51 @@ class TrialEnded(RunnerEvent):
     trial: TrialRecord
 
 
-class Symptom(NamedTuple):
-    """What is wrong after a trial. It only tells `explore` where to look: the checks decide what fails."""
+def trials_of(recording: Recording) -> list[TrialRecord]:
+    """Return all trials, with the symptoms that only the last reading of the effects has shown."""
+    trials = [event.trial for event in events_of(recording, TrialEnded)]
+    final = final_reading(recording)
+    if final is None:
+        return trials
+    traces = {trace.id: trace for trace in final_traces(recording)}
+    for position, trial in enumerate(trials):
+        own_traces = [traces[traced_id] for traced_id in trial.ids if traced_id in traces]
+        if trial.symptom is None and (symptom := symptom_in(own_traces, final.contracts)):
+            is_proven = symptom.kind == "doubled" or final.is_conclusive
+            doubt = "" if is_proven else "It may be late. Add [expect.pending] or expect.deadline."
+            trials[position] = replace(trial, symptom=replace(symptom, doubt=doubt))
+    return trials
 
-    kind: Literal["stuck", "twice", "surplus", "incomplete"]
-    title: str
-    """A sentence that is the same for all trials that go wrong in this way."""
-    request_id: str
-    observed: str
-    """What the client was told, and which effects were found."""
+
+def symptom_in(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Symptom | None:
+    """Return the main way in which these traces break their contracts, if any."""
+    return next(_all_symptoms(traces, contracts), None)
 
 
-def symptom_of(trial: TrialRecord, traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Symptom | None:
-    """Return the main symptom of a trial, or None if all is well. `traces` must be from its end or later."""
-    own_traces = [trace for trace in traces if trace.id in trial.ids]
-    return next(_all_symptoms(trial, own_traces, contracts), None)
-
-
-def _all_symptoms(trial: TrialRecord, traces: list[Trace], contracts: Mapping[str, Contract]) -> Iterator[Symptom]:
-    """Yield all symptoms of a trial, the most important first."""
-    # The runner restarts an application that does not recover. That restart is a second fault, and may itself cause
-    # the other symptoms. So this one comes first.
-    for operation in trial.unserved:
-        observed = f"{operation.node} did not serve {operation.kind}: {operation.error}"
-        yield Symptom("stuck", "The application did not recover.", trial.key, observed)
-
+def _all_symptoms(traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Iterator[Symptom]:
     for trace in traces:
-        repeated_effects = contracts[trace.operation].repeated_effects(trace.counts)
-        if repeated_effects:
-            title = f"{_quote_all(repeated_effects)} happened twice."
-            yield Symptom("twice", title, trace.id, _describe_observation(trial, trace))
-
-    if trial.surplus:
-        title = f"{_quote_all(trial.surplus)} happened twice, under different IDs."
-        yield Symptom("surplus", title, trial.key, "There were more new IDs than requests.")
+        if repeated := contracts[trace.operation].repeated_effects(trace.counts):
+            title = f"{_quote_all(repeated)} happened twice."
+            yield Symptom(kind="doubled", title=title, details=[f"Found {trace.counts_text}."], subjects=repeated)
 
     for trace in traces:
         if trace.is_incomplete:
-            title = _describe_incomplete(trace, contracts[trace.operation])
-            yield Symptom("incomplete", title, trace.id, _describe_observation(trial, trace))
+            absent = [effect for effect, count in trace.counts.items() if not count]
+            yield Symptom(
+                kind="lost" if trace.is_acknowledged else "half done",
+                title=_describe_incomplete(trace, absent, contracts[trace.operation]),
+                details=[f"Found {trace.counts_text}."],
+                subjects=absent or list(trace.counts),
+            )
 
 
-def _describe_incomplete(trace: Trace, contract: Contract) -> str:
+def _describe_incomplete(trace: Trace, absent: list[str], contract: Contract) -> str:
     present = [effect for effect, count in trace.counts.items() if count]
     if not present:
         return f"An acknowledged {trace.operation} had no effect."
-    absent = [effect for effect in contract.effects if effect not in present]
     if len(contract.outcomes) > 1 or not absent:
         return f"{_quote_all(present)} happened, which fits no outcome."
     return f"{_quote_all(present)} happened without {_quote_all(absent)}."
-
-
-def _describe_observation(trial: TrialRecord, trace: Trace) -> str:
-    request = "Another request" if trace.attempt and trace.attempt.key != trial.key else "The request"
-    status = "acknowledged" if trace.is_acknowledged else "not acknowledged"
-    return f"{request} was {status}. Found {trace.counts_text}."
 
 
 def _quote_all(effects: Sequence[str]) -> str:

@@ -35,6 +35,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT, FaultRow
+from chaosctl.analysis.history.trials import TrialEnded
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
     advice_on_failures,
@@ -203,6 +204,8 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
+    if events_of(recording, TrialEnded):  # The scenario has passed without a fault, so it expects its refusals.
+        return
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}
     succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}

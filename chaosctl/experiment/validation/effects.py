@@ -1,4 +1,4 @@
-"""Semantic checks of the effects, outcomes and pending work in `[expect]`.
+"""Semantic checks of an application's scenario, and of the effects, outcomes and pending work in `[expect]`.
 
 The query of an effect lists the IDs of the operations that caused it. An *outcome* is a set of effects that belong
 together: an order is either paid, or paid and refunded. A *pending* query counts unfinished work, so that chaosctl can
@@ -13,12 +13,21 @@ tell an effect that is late from one that is lost.
     refunded = ["payment", "refund"]
 """
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD, services_for
-from chaosctl.experiment.model import QUERY_SOURCES, QueryTable
+from chaosctl.experiment.application import services_for
+from chaosctl.experiment.model import APPLICATION_WORKLOAD, QUERY_SOURCES, QueryTable
+from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.requests import check_placeholders
 from chaosctl.experiment.validation.scope import Scope
+
+APPLICATION_KEYS = ("effects", "outcomes", "pending", "deadline", "ignore", "accept")
+"""The keys of `[expect]` that only an application has."""
+
+SCENARIO_PLACEHOLDERS = ("url", "id")
+
+MISSING_REASON = "WHY"
+"""What the report prints in place of the reason, in the line that accepts a finding."""
 
 
 def check_application(scope: Scope) -> None:
@@ -29,26 +38,56 @@ def check_application(scope: Scope) -> None:
     if diagnostics.has_error_at("system", "services") or diagnostics.has_error_at("expect"):
         return
 
-    if not experiment.expect.effects:
-        _reject_keys_without_effects(scope)
-    elif not system.operations():
+    _check_scenario(scope)
+    has_requests = bool(system.operations() or experiment.workload.scenario)
+    if experiment.expect.effects and not has_requests:
         example = 'operations.order = { post = "/orders/{id}" }'
-        diagnostics.add(("expect", "effects"), f"needs a service with operations, such as {example}.", at_key=True)
-    elif experiment.workload.kind != APPLICATION_WORKLOAD:
-        diagnostics.add(("workload", "kind"), "cannot be chosen: with effects, clients send your `operations`.")
-    else:
+        problem = f"needs workload.scenario, or a service with operations, such as {example}."
+        diagnostics.add(("expect", "effects"), problem, at_key=True)
+    elif experiment.has_own_requests and has_requests:
         for name in system.client_facing_services():
             _check_operations(scope, name)
         _check_effects(scope)
         _check_outcomes(scope)
+        for finding, reason in experiment.expect.accept.items():
+            if not reason.strip() or reason == MISSING_REASON:
+                diagnostics.add(("expect", "accept", finding), "needs the reason why you accept this finding.")
+    elif experiment.expect.effects or experiment.workload.scenario:
+        diagnostics.add(("workload", "kind"), "cannot be chosen: clients send your `operations` or your `scenario`.")
+    else:
+        _reject_keys_without_effects(scope)
+
+
+def _check_scenario(scope: Scope) -> None:
+    """Check that one program gets the requests of the scenario, and that the keys for a scenario have one."""
+    workload = scope.experiment.workload
+    services = scope.experiment.system.services
+    entries = [name for name, service in services.items() if service.entry]
+    if not workload.scenario:
+        paths: list[KeyPath] = [("system", "services", name, "entry") for name in entries]
+        for path in [*paths, ("workload", "folder")] if workload.folder else paths:
+            scope.diagnostics.add(path, "needs workload.scenario.", at_key=True)
+        return
+
+    path = ("workload", "scenario")
+    for placeholder in placeholders(workload.scenario):
+        if placeholder["name"] not in SCENARIO_PLACEHOLDERS:
+            problem = unknown_name_text("placeholder", placeholder["name"], SCENARIO_PLACEHOLDERS)
+            scope.diagnostics.add(path, f"{problem} Write {{{placeholder[0]}}} to pass the text on.")
+    serving = [name for name, service in services.items() if (service.ready or service.endpoints) and not service.stub]
+    if not serving:
+        scope.diagnostics.add(path, 'needs a program with `ready`, such as "http://{listen:8080}/".', at_key=True)
+    elif len(entries) != 1 or entries[0] not in serving:
+        problem = f"needs entry = true in the one service that gets its requests. Valid: {join_names(serving)}."
+        scope.diagnostics.add(path, problem, at_key=True)
 
 
 def _reject_keys_without_effects(scope: Scope) -> None:
-    """Report the keys that mean nothing in a file without effects."""
+    """Report the keys that mean nothing for a standard workload."""
     experiment = scope.experiment
     system = scope.experiment.system
 
-    given_keys = [key for key in ("outcomes", "pending", "deadline") if getattr(experiment.expect, key)]
+    given_keys = [key for key in APPLICATION_KEYS if getattr(experiment.expect, key)]
     paths: list[KeyPath] = [("expect", key) for key in given_keys]
     if experiment.workload.kind == APPLICATION_WORKLOAD:
         paths.append(("workload", "kind"))
@@ -57,7 +96,7 @@ def _reject_keys_without_effects(scope: Scope) -> None:
         paths += [("system", "services", name, "operations", operation, "retries") for operation in retried_operations]
 
     for path in paths:
-        scope.diagnostics.add(path, "needs [expect.effects].", at_key=True)
+        scope.diagnostics.add(path, "needs [expect.effects] or workload.scenario.", at_key=True)
 
 
 def _check_operations(scope: Scope, name: str) -> None:

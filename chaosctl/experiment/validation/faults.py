@@ -227,14 +227,17 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Check `request`, which only a trial has (trial_file.py)."""
     if not scope.experiment.has_trials:
-        if fault.request is not None:
-            scope.diagnostics.add((*path, "request"), 'needs a file with application = "FILE".', at_key=True)
+        for key in ("request", "race"):
+            if getattr(fault, key, None) is not None:
+                scope.diagnostics.add((*path, key), 'needs a file with application = "FILE".', at_key=True)
         return
 
     has_schedule = fault.at or fault.every or fault.after
-    if not fault.request or not fault.when or has_schedule:
-        problem = "a trial needs `request` and `when`, and cannot have `at`, `every` or `after`."
+    if not fault.request or not (fault.when or fault.length()) or has_schedule:
+        problem = "a trial needs `request`, and `when` or `duration`. It cannot have `at`, `every` or `after`."
         scope.diagnostics.add(path, problem, at_key=True)
+    elif getattr(fault, "race", None) and not fault.selects_only_its_trigger():
+        scope.diagnostics.add((*path, "race"), "needs the message to hold in `when`, and no other selection or time.")
     else:
         scope.check_operation(fault.request, (*path, "request"))
 

@@ -92,7 +92,9 @@ def check_service_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if scope.experiment.system.compose and getattr(fault, "disk", "keep") != "keep":
         scope.diagnostics.add((*path, "disk"), "does not apply to a container, which keeps its files in a crash.")
 
-    lacks_amount = fault.kind == "delay" and all(getattr(fault, key, None) is None for key in ("amount", "latency"))
+    lacks_amount = fault.kind == "delay" and all(
+        getattr(fault, key, None) is None for key in ("amount", "latency", "race")
+    )
     if lacks_amount and not scope.diagnostics.has_error_at(*path):
         scope.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
 

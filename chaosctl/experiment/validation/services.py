@@ -14,9 +14,9 @@ Clients send a program's `operations`. Either their names fit a standard workloa
 import re
 from collections.abc import Iterable
 
-from chaosctl.experiment.application import APPLICATION_WORKLOAD, ports_of
+from chaosctl.experiment.application import ports_of
 from chaosctl.experiment.catalogue import Catalogue, SystemClass
-from chaosctl.experiment.model import Experiment, FaultTable, ServiceTable, is_client
+from chaosctl.experiment.model import APPLICATION_WORKLOAD, Experiment, FaultTable, ServiceTable, is_client
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PROPERTY_WORDS, placeholders
 from chaosctl.experiment.placement import place_services
 from chaosctl.experiment.promises import PROMISES, promises_for
@@ -80,6 +80,8 @@ class ServicesScope(Scope):
         if operations := system.operations():  # Without labels, chaosctl sees only these requests and their answers.
             self.operations = tuple(operations)
             self.messages = (*operations, *(f"{name}_ok" for name in operations), "error")
+        if experiment.workload.scenario:  # Only a run shows its requests.
+            self.operations = None
         tested_class = catalogue.find_system(system.tested_server and system.tested_server.kind)
         self.can_ask_service_for_leader = tested_class.has_leader() if tested_class else system.has_leader_request
         self._leader_advice = " Or add `term_led`." if tested_class else " Or add a `leader` request to the service."
@@ -110,8 +112,10 @@ class ServicesScope(Scope):
                 _check_program(self, name)
             else:
                 _check_server(self, name, service.kind)
-        if not system.client_facing_services():
-            problem = 'no service has operations. Add one, such as operations.order = { post = "/orders/{id}" }.'
+        if not system.client_facing_services() and not self.experiment.workload.scenario:
+            problem = (
+                'no service gets requests. Add workload.scenario, or operations.order = { post = "/orders/{id}" }.'
+            )
             self.diagnostics.add(("system", "services"), problem, at_key=True)
         check_service_network(self)
 
@@ -221,7 +225,7 @@ def _check_server(scope: Scope, name: str, kind: str) -> None:
         return
 
     problem = "cannot stand beside `kind`, which already describes the system."
-    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS, "member", "stub"), path, problem)
+    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS, "member", "stub", "entry"), path, problem)
     check_options(server_class.Options, service.options, (*path, "options"), diagnostics)
 
     is_one_node = len(system.replicas().get(name, [name])) == 1

@@ -8,9 +8,13 @@ sends an INSERT, and then a message with the label "COMMIT (INSERT orders)". Onl
 client's request. The COMMIT belongs to the same exchange, so it has that ID in its `ids` too.
 """
 
+import re
 from collections.abc import Awaitable, Callable
 
 import msgspec
+
+LABEL_WORD = r"[^ :/.,(){}]+"
+"""A part of a label between its separators."""
 
 Hold = Callable[[], Awaitable[None]]
 """Returns when a message may be delivered."""
@@ -27,6 +31,9 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     is_answer: bool = False
     commits: bool = False
     """Whether it asks for a lasting change, as a COMMIT does, or is the answer that confirms one."""
+    idempotency_key: int = 0
+    """For a request over HTTP: a digest that is the same if the receiver can tell that it is sent again, or else 0."""
+    is_delivered: bool = False
     connection: int = 0
     """The number of its connection, from 1. A message to or from a client has 0."""
     exchange: int = 0
@@ -44,3 +51,23 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
 
     The proxy awaits it after any delay. It has no effect on the messages of clients, which do not pass the proxy.
     """
+
+
+def has_label(label: str, wanted: str) -> bool:
+    """Return whether a label is the wanted one, in which `*` stands for any word: `SET user:*` fits `SET user:ada`."""
+    if "*" not in wanted or label == wanted:
+        return label == wanted
+    return re.fullmatch(re.escape(wanted).replace(r"\*", LABEL_WORD), label) is not None
+
+
+def common_label(first: str, second: str) -> str | None:
+    """Return the label that fits both, if they differ only in parts of a path or a key, such as a random word."""
+    first_words, second_words = re.split(f"({LABEL_WORD})", first), re.split(f"({LABEL_WORD})", second)
+    if len(first_words) != len(second_words):
+        return None
+    words = [word if word == other else "*" for word, other in zip(first_words, second_words, strict=True)]
+    for position, word in enumerate(words):
+        is_word = position % 2 == 1
+        if word != first_words[position] and not (is_word and words[position - 1].endswith((":", "/", "."))):
+            return None
+    return "".join(words)

@@ -1,11 +1,11 @@
 """Render what `chaosctl explore` found in an application, such as a shop with an API, a database and a worker.
 
-`explore` repeats one request, with a fault at each of its messages in turn. A finding is one bug: a symptom, the faults
-that caused it, and an experiment file that repeats it. This sample is shortened:
+`explore` repeats each request with faults and races at its messages. A finding is one bug: a symptom, the faults that
+caused it, and an experiment file that repeats it. This sample is shortened:
 
     ✗ FAIL  shop-dual-write  (expected pass)
-      "order" happened without "payment". 5 faults caused this.
-      chaosctl tried 53 of 53 faults at 21 messages in 308 s.
+      "order" happened without "payment".
+      chaosctl ran 31 of 31 trials for 1 request in 58 s.
 
     ✗ "order" happened without "payment".
       Fault: reset at db -> api: answer to COMMIT (INSERT orders) [order]
@@ -23,6 +23,8 @@ from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.search_documents import ApplicationExploration, Finding
+from chaosctl.experiment.validation.effects import MISSING_REASON
+from chaosctl.experiment.values import toml_text
 from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.formatting import Headline, search_headline
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -35,6 +37,8 @@ from chaosctl.support.text import printable
 MAX_OTHER_FAULTS = 3
 MAX_GAPS = 8
 
+MAX_COPIED_CHARS = 4000
+
 
 def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, width: int) -> str:
     """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
@@ -46,10 +50,10 @@ def render(exploration: ApplicationExploration, folder: Path, symbols: Symbols, 
         lines += _wrap_indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
         lines += ["", *(f"  {line}" for line in diagram_lines(diagram, symbols, width - 2)), ""]
         lines += _wrap_indented(explanation(finding), width)
-        lines.append(f"  Next: {command(finding)}")
+        lines += [f"  {heading}: {printable(line, MAX_COPIED_CHARS)}" for heading, line in lines_to_copy(finding)]
 
-    lines += ["", "Not tested"]
-    lines += _wrap_indented([*_truncate(exploration.gaps, MAX_GAPS), *exploration.not_tested], width)
+    for heading, sentences in sections(exploration):
+        lines += ["", heading, *_wrap_indented(sentences, width)]
     return "\n".join([*lines, "", printable(str(folder))])
 
 
@@ -62,25 +66,31 @@ def headline(exploration: ApplicationExploration, symbols: Symbols) -> Headline:
 def summary(exploration: ApplicationExploration) -> Iterator[str]:
     """Yield the sentences below the headline."""
     yield exploration.why
-    faults = count_text(exploration.planned, "fault")
-    messages = count_text(exploration.messages, "message")
-    yield f"chaosctl tried {exploration.tried} of {faults} at {messages} in {exploration.wall_s:.0f} s."
+    trials = count_text(exploration.planned, "trial")
+    requests = count_text(exploration.requests, "request")
+    yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s."
 
 
 def explanation(finding: Finding) -> Iterator[str]:
     """Yield the sentences below the messages of a finding."""
-    yield finding.observed
-    if finding.repeated:
-        yield f"Repeated alone on new servers: {finding.reproduced} of {finding.repeated} went wrong."
-    yield finding.why
+    yield from finding.details
     if others := finding.faults[1:]:
-        yield f"The same happened with {count_text(len(others), 'other fault')}:"
+        yield f"{count_text(len(others), 'other trial')} had the same cause:"
         yield from (f"  {fault}" for fault in _truncate(others, MAX_OTHER_FAULTS))
 
 
-def command(finding: Finding) -> str:
-    """Return the command that runs the regression test of a finding."""
-    return rerun_command(finding.file)
+def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
+    """Yield the command that runs the regression test of a finding, and the line that accepts it, with headings."""
+    if finding.file:
+        yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
+    yield "Or add to [expect.accept]", f"{toml_text(finding.cause)} = {toml_text(MISSING_REASON)}"
+
+
+def sections(exploration: ApplicationExploration) -> list[tuple[str, list[str]]]:
+    """Return the headings below the findings, each with its sentences."""
+    not_tested = [*_truncate(exploration.gaps, MAX_GAPS), *exploration.not_tested]
+    everything = [("Accepted", exploration.accepted), ("Remarks", exploration.remarks), ("Not tested", not_tested)]
+    return [(heading, sentences) for heading, sentences in everything if sentences]
 
 
 def _truncate(lines: list[str], limit: int) -> list[str]:

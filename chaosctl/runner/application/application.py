@@ -7,7 +7,6 @@ one correct way to end.
 This module only waits and records. The check `effects` judges the last reading.
 """
 
-from collections import Counter
 from dataclasses import dataclass, field
 
 from chaosctl.analysis.history.effects import (
@@ -56,13 +55,13 @@ class Application:
     timeout_ns: int
     traces: list[Trace] = field(default_factory=list)
     """What `refresh` has read last."""
-    never_stored: list[str] = field(default_factory=list)
-    """The IDs of requests that a fault stopped before any service had stored them."""
+    judged_ids: set[str] = field(default_factory=set)
+    """The IDs that a trial has judged already. They have no trace from then on."""
     _attempts: list[RequestAttempt] = field(default_factory=list)
     _final: FinalReading | None = None
 
     def __post_init__(self) -> None:
-        self._contracts = contracts_of(self.experiment)
+        self.contracts = contracts_of(self.experiment)
         self._deadline_ns = to_ns(self.experiment.expect.deadline or 0)  # The time allowed for effects, or 0.
 
     def saw_outcome(self, invocation: Invocation, _node: str, sent_ns: int, row: Operation) -> None:
@@ -87,20 +86,6 @@ class Application:
         if not reading.error:
             self.traces = self._make_traces(reading)
         return not reading.error
-
-    def surplus(self) -> dict[str, int]:
-        """Return how many more IDs than requests there are, for each operation whose IDs the application chooses.
-
-        For example, the surplus is 1 if a client retried one request and the application created two orders for it.
-        """
-        id_counts = Counter(trace.operation for trace in self.traces)
-        operation_by_request = {attempt.key: attempt.row.f for attempt in self._attempts}  # Retries count once.
-        request_counts = Counter(operation_by_request.values())
-        return {
-            operation: id_counts[operation] - request_counts[operation]
-            for operation, contract in self._contracts.items()
-            if contract.has_id_in_answer
-        }
 
     async def wait_until_finished(self, timeout_ns: int) -> list[UnservedOperation]:
         """Wait until the application has finished its work or the time is up. This is a `Wait` for stalled work.
@@ -135,17 +120,17 @@ class Application:
         while True:
             asked_ns = self.clock.now_ns()
             reading = await self.queries.read()
-            ending = wait.add_reading(reading, len(self._incomplete_traces(reading)), asked_ns, self._machine_stalls())
+            ending = wait.add_reading(reading, len(self._incomplete_traces(reading)), asked_ns, self.machine_stalls())
             if ending is not None:
                 return FinalReading(
-                    self._contracts, reading, ending, since_ns, asked_ns, self.never_stored, wait.overtime_ns
+                    self.contracts, reading, ending, since_ns, asked_ns, sorted(self.judged_ids), wait.overtime_ns
                 )
             await self.clock.sleep(READ_INTERVAL_NS)
 
     def _incomplete_traces(self, reading: Reading) -> list[Trace]:
         return [trace for trace in self._make_traces(reading) if trace.is_incomplete]
 
-    def _machine_stalls(self) -> list[Stall]:
+    def machine_stalls(self) -> list[Stall]:
         """Return the stalls of the machine so far, in run time."""
         stalls = self.journal.runtime.peek_stalls()
         return [Stall(stall.start_ns - self.journal.zero_ns, stall.length_ns) for stall in stalls]
@@ -207,7 +192,8 @@ class Application:
             await self.clock.sleep(READ_INTERVAL_NS)
 
     def _make_traces(self, reading: Reading) -> list[Trace]:
-        return [] if reading.error else trace_ids(self._contracts, self._attempts, reading)
+        traces = [] if reading.error else trace_ids(self.contracts, self._attempts, reading)
+        return [trace for trace in traces if trace.id not in self.judged_ids]
 
 
 def contracts_of(experiment: Experiment) -> dict[str, Contract]:

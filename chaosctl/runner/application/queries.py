@@ -20,12 +20,15 @@ from chaosctl.experiment.model import Experiment, QueryTable
 from chaosctl.experiment.placement import NodesByRole
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.recording.clock import RunClock
-from chaosctl.services.servers.queries import MAX_QUERY_S, QueryRequest, QueryResult, query_of
+from chaosctl.services.servers.queries import MAX_QUERY_S, Query, QueryRequest, QueryResult, query_of
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import RunError
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 MAX_QUOTED_CHARS = 60
+
+POLL_NS = 3 * NS_PER_MS
+"""How often we look for a result. A trial runs many queries, and most take less than the usual interval."""
 
 
 class Queries:
@@ -51,7 +54,7 @@ class Queries:
         expect = self._experiment.expect
         for table, queries in (("effects", expect.effects), ("pending", expect.pending)):
             for name, query in queries.items():
-                nodes = self._placement[self._service_of(query)] if query.redis else ()
+                nodes = self._placement[self.service_of(query)] if query.redis else ()
                 used = sorted({number for node in nodes for number in used_by_node.get(node, ())})
                 if used and query.database not in used:
                     raise RunError(
@@ -69,35 +72,43 @@ class Queries:
         reading = Reading()
         pending_queries = expect.pending if with_pending else {}
         for name, query in pending_queries.items():
-            result = await self._run_query(query)
+            result = await self.run(query_of(query), self.service_of(query))
             error = result.error or _why_not_one_number(result)
             if error:
                 return Reading(error=f"expect.pending.{name}: {error}")
             reading.pending[name] = int(result.rows[0])
 
         for name, effect in expect.effects.items():
-            result = await self._run_query(effect)
+            result = await self.run(query_of(effect), self.service_of(effect))
             if result.error:
                 return Reading(error=f"expect.effects.{name}: {result.error}")
             existing = self._existing_ids.get(name, ())
             reading.effects[name] = sorted(row for row in result.rows if row not in existing)
         return reading
 
-    def _service_of(self, query: QueryTable) -> str:
+    def service_of(self, query: QueryTable) -> str:
         return query.service or services_for(query, self._experiment.system, load_system)[0]
 
-    async def _run_query(self, query: QueryTable) -> QueryResult:
-        """Have the first listening replica of the query's service run it, and wait for the file with the result."""
-        service = self._service_of(query)
+    def services_that_answer(self, source: str) -> list[str]:
+        """Return the servers that answer a kind of query, such as "tables"."""
+        services = self._experiment.system.services
+        return [
+            name for name, service in services.items() if service.kind and source in load_system(service.kind).queries
+        ]
+
+    async def run(self, query: Query, service: str) -> QueryResult:
+        """Have the first listening replica of a service run a query, and wait for the file with the result."""
         listening = [node for node in self._placement[service] if self._members.is_listening(node)]
         if not listening:
             return QueryResult(error=f"{service} is down.")
 
         node = listening[0]
         file = self._members.data_directory(node).with_name(f"query-{next(self._file_numbers)}.json")
-        self._members.send_control(node, QueryRequest(query_of(query), str(file)))
+        self._members.send_control(node, QueryRequest(query, str(file)))
         await self._clock.wait_while(
-            lambda: not file.exists() and self._members.is_listening(node), timeout_ns=to_ns(MAX_QUERY_S)
+            lambda: not file.exists() and self._members.is_listening(node),
+            timeout_ns=to_ns(MAX_QUERY_S),
+            poll_ns=POLL_NS,
         )
         return _take_result(file) or QueryResult(error=f"{node} did not answer.")
 

@@ -83,7 +83,7 @@ class Traffic:
             ids |= self._request_ids.pop((sent.dest, body.in_reply_to), frozenset())
         else:
             _remember(self._request_ids, (sent.source, body.msg_id), ids)
-        self._follow(ids)
+        self._follow(ids, is_new=body.file is not None)
 
         message = LabelledMessage(
             id=sent.id,
@@ -121,9 +121,12 @@ class Traffic:
             self._unlabelled_reasons.add(why)
             self.journal.event(event, node=node, dest=dest, why=why)
 
-    def _follow(self, ids: frozenset[str]) -> None:
-        """Follow the IDs of one request. A retry or an answer keeps the time of the first attempt."""
-        sent_ns = self.request_ns(ids) or self.journal.now_ns()
+    def _follow(self, ids: frozenset[str], *, is_new: bool) -> None:
+        """Follow the IDs of one request. A retry or an answer keeps the time of the first attempt.
+
+        All requests of a scenario share the ID of their copy, so each of them `is_new`.
+        """
+        sent_ns = (None if is_new else self.request_ns(ids)) or self.journal.now_ns()
         for request_id in ids:
             self._followed_ids.add(request_id)
             if self.journal.has_begun:
@@ -166,6 +169,7 @@ class Connection:
 
     def delivered(self, message: LabelledMessage) -> None:
         del self._in_transit[message.id]
+        message.is_delivered = True
         self._log(message, "delivered")
 
     def close(self) -> None:
@@ -186,6 +190,7 @@ class Connection:
             label=frame.label,
             is_answer=frame.is_answer,
             commits=frame.commits,
+            idempotency_key=frame.idempotency_key,
             connection=self._number,
             exchange=frame.exchange,
             ids=ids,
@@ -202,6 +207,8 @@ class _ClientBody(msgspec.Struct):
     """The fields of a client's request, or of its answer, that tell which request it belongs to."""
 
     id: object = None
+    file: str | None = None
+    """Only the request of a scenario has one."""
     msg_id: int | None = None
     in_reply_to: int | None = None
 

@@ -6,7 +6,7 @@ them and may be wrong, so a preflight tries them first. The file also chooses th
     the file has          deployment           driver
     neither of these      ServiceDeployment    Timed
     stepwise              ServiceDeployment    Steps
-    [expect.effects]      EffectsDeployment    Trials if it has trials, and otherwise as above
+    requests of its own   EffectsDeployment    Trials if it has trials, and otherwise as above
 """
 
 import os
@@ -22,16 +22,18 @@ from chaosctl.experiment.service import transport_of
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.changes import Watcher
 from chaosctl.runner.application.queries import Queries
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.drivers.driver import Driver
 from chaosctl.runner.drivers.steps import Steps
-from chaosctl.runner.drivers.trial_client import TrialClient
-from chaosctl.runner.drivers.trials import Search, Trials
 from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.subjects.deployment import Deploy, Deployment, Parts
+from chaosctl.runner.trials.client import TrialClient
+from chaosctl.runner.trials.driver import Search, Trials
+from chaosctl.runner.workloads.application import ApplicationWorkload
 from chaosctl.services.adapter.adapter import adapter_command
 from chaosctl.services.adapter.instructions import port_numbers, write_instructions
 from chaosctl.services.containers.project import Containers
@@ -126,7 +128,7 @@ class ServiceDeployment(Deployment):
 
 
 class EffectsDeployment(ServiceDeployment):
-    """For a file with `[expect.effects]`: the preflight, each recovery and the end all wait for effects."""
+    """For a file with a scenario or with effects: the preflight, each recovery and the end all wait for effects."""
 
     every_node_serves = True
 
@@ -167,20 +169,33 @@ class EffectsDeployment(ServiceDeployment):
         parts = self.parts
         if not parts.experiment.has_trials:
             return super().make_driver(schedule, search)
+        workload = cast("ApplicationWorkload", parts.workload)
         client = TrialClient(
-            self._application, parts.workload, parts.placement, parts.clients, parts.members, parts.clock
+            parts.experiment.system, workload, parts.clients, parts.members, parts.journal, parts.clock
         )
+        watcher = Watcher(parts.experiment, self._queries)
         parts.clients.on_outcome.append(client.saw_outcome)
         assert self._router.labeller, "the messages of an application have labels"
-        self._router.labeller.observers.append(client.saw_message)
-        return Trials(
-            parts.experiment, self._application, client, schedule, self.recovery, parts.journal, parts.clock, search
-        )
+        self._router.labeller.observers += [client.saw_message, watcher.saw_message]
+        return Trials(self._application, watcher, client, schedule, self.recovery, search)
 
     async def read_finally(self) -> None:
         """Read the effects with the file's queries, in place of the workload's final reads."""
-        await self.recovery.wait_or_restart(self._application.wait_until_finished, self.parts.recovery_timeout_ns)
+        if not self._application.contracts:
+            return
+        experiment = self.parts.experiment
+        # Each trial has waited for its work. Without a count of pending work, a wait beyond `settle` tells nothing.
+        has_waited = experiment.has_trials and not experiment.expect.pending
+        timeout_ns = 0 if has_waited else self.parts.recovery_timeout_ns
+        await self.recovery.wait_or_restart(self._application.wait_until_finished, timeout_ns)
         self._application.record_last_reading()
+
+    async def wait_for_writes(self) -> None:
+        """Send no more probes after trials: the last one has ended with its own."""
+        if self.parts.experiment.has_trials:
+            self._report_unused_servers()
+        else:
+            await super().wait_for_writes()
 
 
 def _programs_in_restart_order(parts: Parts) -> list[list[str]]:
@@ -218,7 +233,7 @@ def install_services(
 ) -> Iterator[Deploy]:
     """Mount the disks and build the network. The ports are known only then, so also instruct the adapters."""
     data_folders = {node: Path(data_directory(node)) for node in experiment.system.node_names()}
-    deployment_class = EffectsDeployment if experiment.expect.effects else ServiceDeployment
+    deployment_class = EffectsDeployment if experiment.has_own_requests else ServiceDeployment
     with (
         _mount_disks(experiment, list(data_folders.values())) as why_not,
         _make_carrier(experiment, system_class, seed, data_folders) as carrier,

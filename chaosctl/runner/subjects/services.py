@@ -50,7 +50,13 @@ class ServicesSubject(Subject):
         return workload
 
     def _with_own_checks(self, names: list[str]) -> list[str]:
-        return super()._with_own_checks(["effects", *names] if self.experiment.expect.effects else names)
+        experiment = self.experiment
+        own_names = ["changes"] if experiment.has_trials else []
+        if experiment.expect.effects and experiment.system.operations():
+            own_names.append("effects")
+        if experiment.has_own_requests:
+            names = [*own_names, *names] or ["answers"]
+        return super()._with_own_checks(names)
 
     # What it needs from the machine.
 

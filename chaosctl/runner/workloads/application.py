@@ -46,8 +46,13 @@ class ApplicationWorkload(Workload):
         # Other workloads set `refusals` on their class, but here the names of the operations are known only now.
         self.refusals = dict.fromkeys(self._tables, CONDITION_FAILED)  # type: ignore[misc]
 
+    def of_scenario(self, name: str, copy_id: str, node: str, files: dict[str, str]) -> Invocation:
+        """Return the operation for a request of a scenario. The adapter finds the request itself in `files`."""
+        self.refusals[name] = CONDITION_FAILED
+        return Invocation(name, copy_id, node=node, extra=files)
+
     def next(self, client: int, random: Random) -> Invocation | None:
-        if self.is_holding and random.random() > RATE_SHARE_WHILE_HOLDING:
+        if not self._tables or (self.is_holding and random.random() > RATE_SHARE_WHILE_HOLDING):
             return None
         return self.scripted(random.choice(list(self._tables)), None)
 
@@ -65,8 +70,8 @@ class ApplicationWorkload(Workload):
 
     def retry(self, invocation: Invocation) -> Invocation | None:
         """Return the same request for the next replica, until its `retries` are used up."""
-        replicas = self._replicas[invocation.f]
-        if invocation.retries >= self._tables[invocation.f].retries or invocation.node not in replicas:
+        replicas = self._replicas.get(invocation.f, ())
+        if invocation.node not in replicas or invocation.retries >= self._tables[invocation.f].retries:
             return None
         position = replicas.index(invocation.node)
         return replace(invocation, node=replicas[(position + 1) % len(replicas)])

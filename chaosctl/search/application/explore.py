@@ -1,37 +1,38 @@
-"""Explore an application: one run with all trials, then one run of its own for each bug that they suggest.
-
-A trial is one request with one fault. `search.py` runs the trials, and groups those that went wrong by their likely
-cause. `confirmation.py` repeats each group alone, and turns it into a finding with a regression test.
+"""Explore an application: one run with all trials, then one on new servers that repeats those that went wrong.
 
 This module joins the two and decides the verdict. A pass needs more than the lack of findings: there must also be no
-*gap*, which is something that should have been tested and was not, such as a fault for which no time was left.
+*gap*, which is something that should have been tested and was not, such as a trial for which no time was left.
 """
 
 import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.effects import final_traces
+from chaosctl.analysis.history.effects import all_final_traces
 from chaosctl.analysis.history.event_types.runner import CallRefused, UnlabelledTraffic, UnreadTraffic
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.files.folder import VERDICT_FILE, write_json
 from chaosctl.analysis.history.files.search_documents import EXPLORATION_FILE, ApplicationExploration, Finding
+from chaosctl.analysis.history.trials import trials_of
+from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.decide import exit_code_for
-from chaosctl.analysis.verdict.result import Verdict
-from chaosctl.experiment.load import load
-from chaosctl.experiment.trial_file import trial_file
-from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.plan import Plan
+from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_on_processes
-from chaosctl.search.application.confirmation import ApplicationFile, Confirmer
+from chaosctl.search.application.causes import Cause, Suspect, group_by_cause
+from chaosctl.search.application.confirmation import ApplicationFile, Confirmation
 from chaosctl.search.application.search import FaultSearch, Progress
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.units import NS_PER_S
+
+JUDGED_GAPS = ("not-started/", "no-effect/", BUSY_MACHINE)
+"""The gaps of a run that the search judges by itself: not every trial that was missed matters."""
 
 
 def explore_application(
@@ -39,29 +40,24 @@ def explore_application(
 ) -> ApplicationExploration:
     """Explore, and save the result. Raises RunError if the application fails without faults."""
     started_s = time.monotonic()
-    plan = _plan_without_faults(application)
+    plan = application.plan_without_faults()
     search = FaultSearch(plan, options, progress)
-
     progress.say("Starting the application, and watching it without faults.")
     run = run_on_processes(plan, results_folder, search=search.run)
     assert run.folder is not None, "a run on processes has a folder"
-    end_ns = last_event_ns(run.recording)
-    if traces := final_traces(run.recording):
-        search.update_suspects(traces, end_ns)
 
-    confirmer = Confirmer(application, run.folder, progress, is_interrupted=run.interrupted)
-    findings = []
-    first_seen_s = []
-    for group in search.suspect_groups():
-        if finding := confirmer.confirm(group):
-            findings.append(finding)
-            first_seen_s.append(group[0].first_ns / NS_PER_S)
-    findings.sort(key=lambda finding: finding.verdict != "fail")  # Proven failures first.
+    result = _Result(application, run, Confirmation(application, run.folder, progress))
+    suspects = application.suspects(list(search.trials), trials_of(run.recording))
+    result.examine(suspects)
 
-    unlabelled_traffic = [event.why for event in events_of(run.recording, UnlabelledTraffic)]
-    traffic_notes = [event.why for event in events_of(run.recording, CallRefused, UnreadTraffic)]
-    gaps = [*unlabelled_traffic, *search.gaps(), *confirmer.gaps]
-    verdict, why = _decide_verdict(run, findings, gaps)
+    checks = _unexplained_checks(run, suspects)
+    gaps = [
+        *(event.why for event in events_of(run.recording, UnlabelledTraffic)),
+        *search.gaps(),
+        *(gap.text for gap in coverage_gaps(run.recording) if not gap.cause.startswith(JUDGED_GAPS)),
+    ]
+    tried = sum(not trial.missed for trial in search.trials.values())
+    verdict, why = _decide_verdict(result.findings, checks, gaps, tried, accepted=result.accepted.total())
     expected = application.experiment.expect.verdict
     exit_code = exit_code_for(Verdict(verdict), Verdict(expected))
     exploration = ApplicationExploration(
@@ -69,57 +65,164 @@ def explore_application(
         folder=str(run.folder),
         verdict=verdict,
         expected=expected,
-        exit_code=int(ExitCode.INTERRUPTED if confirmer.is_interrupted else exit_code),
-        why=f"Interrupted. {why}" if confirmer.is_interrupted else why,
-        is_interrupted=confirmer.is_interrupted,
-        messages=len(search.selection.sites),
-        planned=len(search.selection.candidates),
-        tried=sum(not trial.missed for trial in search.finished_trials.values()),
-        findings=findings,
+        exit_code=int(ExitCode.INTERRUPTED if result.is_interrupted else exit_code),
+        why=f"Interrupted. {why}" if result.is_interrupted else why,
+        is_interrupted=result.is_interrupted,
+        requests=len({candidate.request for candidate in search.candidates}),
+        planned=len(search.candidates),
+        tried=tried,
+        findings=result.findings,
+        accepted=list(result.describe_accepted()),
+        remarks=[*result.remarks, *_remarks_of(search)],
         gaps=gaps,
-        not_tested=[*traffic_notes, *_untested_notes(search, plan)],
-        first_finding_s=min(first_seen_s, default=None),
-        search_s=end_ns / NS_PER_S,
+        not_tested=[
+            *search.notes,
+            *(event.why for event in events_of(run.recording, UnreadTraffic)),
+            *(event.why for event in events_of(run.recording, CallRefused)),
+            "Two faults in one request, faults during a recovery, and load.",
+        ],
+        first_finding_s=search.first_suspect_ns / NS_PER_S if search.first_suspect_ns and result.findings else None,
+        search_s=last_event_ns(run.recording) / NS_PER_S,
         wall_s=time.monotonic() - started_s,
     )
     _save(exploration, run)
     return exploration
 
 
-def _plan_without_faults(application: ApplicationFile) -> Plan:
-    """Plan the run in which the search will try its own faults."""
-    text = trial_file(application.experiment.name, application.file.name, application.overrides, fault=None)
-    return application.make_plan(load(text, catalogue(), file=str(application.file)), application.file)
+class _Result:
+    """Turns the suspects of a search into findings and remarks."""
+
+    def __init__(self, application: ApplicationFile, search_run: RunResult, confirmation: Confirmation) -> None:
+        self.findings: list[Finding] = []
+        self.remarks: list[str] = []
+        self.accepted: Counter[str] = Counter()
+        """The number of trials for each key of `[expect.accept]`."""
+        self._accept = application.experiment.expect.accept
+        self._search_run = search_run
+        self._confirmation = confirmation
+
+    @property
+    def is_interrupted(self) -> bool:
+        return any(run.interrupted for run in (self._search_run, self._confirmation.run) if run)
+
+    def examine(self, suspects: list[Suspect]) -> None:
+        confirmation = self._confirmation
+        groups = group_by_cause(suspect for suspect in suspects if not self._count_if_accepted(suspect))
+        if groups and not self.is_interrupted:
+            confirmation.repeat(groups)
+
+        # With more time, a suspect may have shown another symptom. So the confirmed ones are grouped again.
+        faults_by_suspect = {suspect.position: groups[cause] for cause, suspect in confirmation.confirmed.items()}
+        confirmed = [suspect for suspect in confirmation.confirmed.values() if not self._count_if_accepted(suspect)]
+        for cause, group in group_by_cause(confirmed).items():
+            others = [other for suspect in group for other in faults_by_suspect[suspect.position]]
+            subjects = cause.subjects.union(
+                *(other.cause.subjects for other in others if other.cause.name == cause.name)
+            )
+            self.findings.append(self._confirmed_finding(Cause(cause.name, subjects), group[0], others))
+        for cause, group in groups.items():
+            if cause not in confirmation.confirmed:
+                self._add_unconfirmed(cause, group)
+        self.findings.sort(key=lambda finding: finding.verdict != "fail")
+
+    def describe_accepted(self) -> Iterator[str]:
+        for key, reason in self._accept.items():
+            count = self.accepted[key]
+            yield f"{key} ({count_text(count, 'trial') if count else 'no trial showed it'}): {reason}"
+
+    def _count_if_accepted(self, suspect: Suspect) -> bool:
+        key = suspect.cause.accepted_as(self._accept)
+        if key is not None:
+            self.accepted[key] += 1
+        return key is not None
+
+    def _confirmed_finding(self, cause: Cause, suspect: Suspect, others: list[Suspect]) -> Finding:
+        run = self._confirmation.run
+        assert run is not None and run.folder is not None, "that run has confirmed it"  # noqa: PT018
+        finding = _finding(cause, [suspect, *others], "unknown" if suspect.symptom.doubt else "fail")
+        file = self._confirmation.write_test(suspect)
+        return replace(
+            finding, file=str(file), run=list(run.folder.relative_to(self._confirmation.search_folder).parts)
+        )
+
+    def _add_unconfirmed(self, cause: Cause, group: list[Suspect]) -> None:
+        """Add a remark if the suspects were probably late work or noise, and otherwise a finding without a test."""
+        suspect = group[0]
+        is_cleared = cause in self._confirmation.cleared
+        if not is_cleared:
+            why = self._confirmation.error or ("interrupted" if self.is_interrupted else "its message did not come")
+            note = f"It was not repeated on new servers: {why.removesuffix('.')}."
+        else:
+            note = "It did not happen again on new servers, so it needs an earlier fault or a rare order."
+
+        is_effect = set(suspect.symptom.subjects) & self._search_run.plan.experiment.expect.effects.keys()
+        kind = suspect.symptom.kind
+        if kind == "stuck":
+            is_proven = self._search_run.verdict.checks["progress"].result is Verdict.FAIL
+        else:  # A declared effect that happens twice or disappears is a bug, whichever faults have caused that.
+            is_proven = bool(is_effect) and kind in ("doubled", "wiped")
+        was_late = kind in ("lost", "half done") and not self._is_still_incomplete(group)
+        if is_cleared and not is_proven and (was_late or (len(group) == 1 and not is_effect and kind != "stuck")):
+            self.remarks.append(f"Not repeated on new servers, and probably late work: {suspect.symptom.title}")
+            return
+        finding = _finding(cause, group, "fail" if is_proven else "unknown")
+        self.findings.append(replace(finding, details=[*finding.details, note]))
+
+    def _is_still_incomplete(self, group: list[Suspect]) -> bool:
+        """Return whether the declared effects of one of these trials were missing even at the end of the search."""
+        recording = self._search_run.recording
+        trials = trials_of(recording)
+        incomplete_ids = {trace.id for trace in all_final_traces(recording) if trace.is_incomplete}
+        return any(incomplete_ids.intersection(trials[suspect.position].ids) for suspect in group)
+
+
+def _finding(cause: Cause, suspects: list[Suspect], verdict: Literal["fail", "unknown"]) -> Finding:
+    """Return the finding of these suspects, as the first of them shows it."""
+    symptom = suspects[0].symptom
+    return Finding(
+        title=symptom.title,
+        verdict=verdict,
+        cause=str(cause),
+        faults=list(dict.fromkeys(str(suspect.candidate) for suspect in suspects)),
+        details=[*symptom.details, *filter(None, [symptom.doubt])],
+        trial=suspects[0].position,
+    )
+
+
+def _remarks_of(search: FaultSearch) -> Iterator[str]:
+    requests: defaultdict[str, list[str]] = defaultdict(list)
+    for candidate, trial in search.trials.items():
+        if trial.remark and not trial.symptom and candidate.request not in requests[trial.remark]:
+            requests[trial.remark].append(candidate.request)
+    return (f"{', '.join(names)}: {remark}." for remark, names in requests.items())
+
+
+def _unexplained_checks(run: RunResult, suspects: list[Suspect]) -> list[CheckResult]:
+    """Return the results of the search's own checks, without those that only repeat what its suspects show."""
+    explained = {"changes"}
+    if any(suspect.symptom.kind == "stuck" for suspect in suspects):
+        explained.add("progress")
+    if any(suspect.symptom.subjects for suspect in suspects):
+        explained.add("effects")
+    return [result for name, result in run.verdict.checks.items() if name not in explained]
 
 
 def _decide_verdict(
-    run: RunResult, findings: list[Finding], gaps: list[str]
+    findings: list[Finding], checks: list[CheckResult], gaps: list[str], tried: int, *, accepted: int
 ) -> tuple[Literal["pass", "fail", "unknown"], str]:
-    """Return the worst verdict of all runs with its reason. A gap prevents a pass."""
-    if failed := [finding for finding in findings if finding.verdict == "fail"]:
-        titles = " ".join(dict.fromkeys(finding.title for finding in failed))
-        faults = sum(len(finding.faults) for finding in failed)
-        return "fail", f"{titles} {count_text(faults, 'fault')} caused this."
-    if run.verdict.verdict == "fail":
-        return "fail", run.verdict.why
+    """Return the worst verdict with its reason. A gap prevents a pass."""
+    if findings and findings[0].verdict == "fail":
+        more = f" There are {len(findings)} findings." if len(findings) > 1 else ""
+        return "fail", findings[0].title + more
+    if failed := [check.why for check in checks if check.result is Verdict.FAIL]:
+        return "fail", failed[0]
 
-    if findings:
-        return "unknown", f"{findings[0].title} {findings[0].why}"
-    if gaps:
-        return "unknown", gaps[0]
-    if run.verdict.verdict == "unknown":
-        return "unknown", run.verdict.why
-    return "pass", run.verdict.checks["effects"].why
-
-
-def _untested_notes(search: FaultSearch, plan: Plan) -> list[str]:
-    """Return sentences on what the exploration leaves out by design. Unlike gaps, they do not prevent a pass."""
-    notes = list(search.selection.untested_notes)
-    notes += [f"{name} (leave_out)." for name, service in plan.experiment.system.services.items() if service.leave_out]
-    if not plan.experiment.expect.pending:  # Queries that count unfinished work, such as a retry that awaits a timer.
-        notes.append("Work that comes back after the final wait. Add [expect.pending] to see it.")
-    notes.append("Two faults in one request, faults during a recovery, and load.")
-    return notes
+    doubts = [f"{finding.title} {finding.details[-1]}" for finding in findings]
+    doubts += gaps + [check.why for check in checks if check.result is Verdict.UNKNOWN]
+    if doubts:
+        return "unknown", doubts[0]
+    exception = f", except {accepted} with an accepted finding" if accepted else ""
+    return "pass", f"All {count_text(tried, 'trial')} ended in a way that is possible without a fault{exception}."
 
 
 def _save(exploration: ApplicationExploration, run: RunResult) -> None:

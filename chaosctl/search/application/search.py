@@ -1,32 +1,36 @@
-"""Try all faults in one run of an application, and group the trials that went wrong by their likely cause.
+"""Plan the trials for an application, run them all in one run, and note what they leave untested.
 
-A *trial* is one request with one fault. For example, the worker crashes just as it commits the payment of an order.
-Afterwards the order has two payments: that is the trial's *symptom*. The trial is still only a *suspect*, because all
-trials share the servers, and an earlier one may be to blame. `confirmation.py` later repeats it in a run of its own.
-
-One bug usually shows in many trials, such as in every crash between the payment and its acknowledgement. So the
-suspects are grouped by `Cause`, and each group is reported once.
+A trial that goes wrong is only a *suspect*: all trials share the servers, so an earlier one may be to blame, and the
+search does not wait long for late work. `confirmation.py` later repeats it on new servers.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from collections.abc import Iterable, Iterator
+from itertools import chain, zip_longest
+from statistics import mean
+from typing import Protocol
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.effects import Trace
-from chaosctl.analysis.history.trials import Symptom, TrialRecord, symptom_of
-from chaosctl.runner.application.application import contracts_of
-from chaosctl.runner.drivers.trials import Trials
+from chaosctl.analysis.history.trials import TrialRecord
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.runner.plan import Plan
-from chaosctl.search.application.candidates import Candidate
-from chaosctl.search.application.selection import FaultSelection
+from chaosctl.runner.trials.client import CLIENTS_NAME, MessageKind, TrialClient
+from chaosctl.runner.trials.driver import Trials
+from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, SAMPLE_COUNT, Sampler
+from chaosctl.runner.trials.walk import Diverged, Sample, Target
+from chaosctl.search.application.candidates import Candidate, Candidates
+from chaosctl.search.application.sites import Site, find_sites, messages_with_own_id
 from chaosctl.search.explore import ExploreOptions
+from chaosctl.services.traffic.labels import asked_label
+from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
-TRIALS_PER_LOG_LINE = 20
-"""Progress is printed after this many trials, for logs without a terminal."""
+LOG_INTERVAL_NS = 20 * NS_PER_S
+"""Progress is printed this often, for logs without a terminal."""
+
+MAX_NAMED = 4
+"""How many names a note lists."""
 
 
 class Progress(Protocol):
@@ -39,125 +43,238 @@ class Progress(Protocol):
         """Print a line that stays."""
 
 
-class Cause(NamedTuple):
-    """What the trials of one bug probably share."""
-
-    operation: str
-    symptom_title: str | None
-    """None if the symptom has gone away."""
-    program: str | None
-    """The service that had to cope with the fault. None if an effect happened twice."""
-    is_healed: bool
-
-
-@dataclass
-class Suspect:
-    """A trial that had a symptom, and the run times at which that was first and last seen."""
-
-    candidate: Candidate
-    symptom: Symptom
-    first_ns: int
-    last_ns: int
-    is_healed: bool = False
-    """Whether the symptom has gone away. The work was merely late, or it was stuck until a later fault freed it."""
-
-    @property
-    def lasted_ns(self) -> int:
-        return self.last_ns - self.first_ns
-
-    @property
-    def cause(self) -> Cause:
-        """The key by which suspects are grouped. It leaves out details that would split one bug into many groups."""
-        # If work is lost, the bug is in the program that the fault hit. A duplicate is different: a fault in any
-        # program can cause a message to be sent again. The bug is then in the one consumer that does not notice.
-        program = None if self.symptom.kind == "twice" else self.candidate.program
-        # The title of late work names the effects that were missing when we happened to look. That differs by chance.
-        title = None if self.is_healed else self.symptom.title
-        return Cause(self.candidate.site.operation, title, program, self.is_healed)
-
-
 class FaultSearch:
     """The state of a search. It stays valid if `run` is cancelled."""
 
     def __init__(self, plan: Plan, options: ExploreOptions, progress: Progress) -> None:
-        self.selection = FaultSelection(plan, options.occurrences)
-        self.finished_trials: dict[Candidate, TrialRecord] = {}
-        self._contracts = contracts_of(plan.experiment)
+        self.candidates: list[Candidate] = []
+        self.trials: dict[Candidate, TrialRecord] = {}
+        """Those that have ended, in their order."""
+        self.notes: list[str] = []
+        """Sentences on what is left out by design. Unlike gaps, they do not prevent a pass."""
+        self.first_suspect_ns: int | None = None
+        self._plan = plan
         self._options = options
         self._progress = progress
-        self._suspects: dict[Candidate, Suspect] = {}
-        self._announced_causes: set[Cause] = set()
+        self._gaps: list[str] = []
+        self._durations_ns: defaultdict[str, list[int]] = defaultdict(list)
         self._why_stopped = "the search was interrupted"
 
     async def run(self, runner: Trials) -> None:
-        """Select the faults, and try them one by one."""
-        await self.selection.select(runner)
-        candidates = self.selection.candidates
-        self._progress.say(f"Trying {len(candidates)} faults at {len(self.selection.sites)} messages.")
-        for number, candidate in enumerate(candidates, 1):
+        """Plan the trials, and run them one by one. Raises BadInput if `--only` fits no request."""
+        runner.is_patient = False
+        runner.say = self._progress.say
+        await self._make_plan(runner)
+        requests = count_text(len({candidate.request for candidate in self.candidates}), "request")
+        self._progress.say(f"Running {count_text(len(self.candidates), 'trial')} for {requests}.")
+        logged_ns = runner.clock.now_ns()
+        for candidate in self.candidates:
             if why := self._reason_to_stop(runner):
                 self._why_stopped = why
                 break
-
-            status = printable(f"{number} of {len(candidates)}: {candidate}")
-            if number % TRIALS_PER_LOG_LINE == 0:
-                self._progress.say(status)
+            start_ns = runner.clock.now_ns()
+            if start_ns - logged_ns >= LOG_INTERVAL_NS:
+                logged_ns = start_ns
+                self._progress.say(self._status(candidate))
             else:
-                self._progress.show(status)
+                self._progress.show(self._status(candidate))
 
-            self.finished_trials[candidate] = await runner.run_trial(candidate.as_fault())
-            self.update_suspects(runner.application.traces, runner.clock.now_ns())
-        self._progress.say("Waiting for late work.")
-
-    def update_suspects(self, traces: Sequence[Trace], now_ns: int) -> None:
-        """Look for symptoms in `traces`, the effects found so far for each request, and announce each new cause.
-
-        This looks at the earlier trials too, because a missing effect or a duplicate may have arrived since.
-        """
-        for candidate, trial in self.finished_trials.items():
-            if symptom := symptom_of(trial, traces, self._contracts):
-                earlier = self._suspects.get(candidate)
-                first_ns = now_ns
-                if earlier is not None and earlier.symptom.kind == symptom.kind:
-                    first_ns = earlier.first_ns
-                self._suspects[candidate] = Suspect(candidate, symptom, first_ns, now_ns)
-                self._announce_if_new(self._suspects[candidate])
-            elif candidate in self._suspects:
-                self._suspects[candidate].is_healed = True
-
-    def suspect_groups(self) -> list[list[Suspect]]:
-        """Return the suspects by cause. In each group, the symptom that lasted longest comes first."""
-        suspects = sorted(self._suspects.values(), key=lambda suspect: (suspect.is_healed, -suspect.lasted_ns))
-        groups: defaultdict[Cause, list[Suspect]] = defaultdict(list)
-        for suspect in suspects:
-            groups[suspect.cause].append(suspect)
-        return list(groups.values())
+            self.trials[candidate] = await runner.run_trial(candidate.as_fault())
+            self._durations_ns[candidate.kind].append(runner.clock.now_ns() - start_ns)
+            if self.trials[candidate].symptom and self.first_suspect_ns is None:
+                self.first_suspect_ns = runner.clock.now_ns()
+                self._progress.say(self._status(None))
+        self._note_measures(runner)
 
     def gaps(self) -> Iterator[str]:
         """Yield a sentence for everything that should have been tested and was not. Any gap prevents a pass."""
-        if not self.selection.candidates:
-            yield "No fault was tried."
-        for service in self.selection.missed_services:
-            yield f"{service} takes part in each request, but got no fault: none of its messages came every time."
-        if untried := len(self.selection.candidates) - len(self.finished_trials):
-            yield f"{count_text(untried, 'fault')} did not run, because {self._why_stopped}."
-        for candidate, trial in self.finished_trials.items():
-            if trial.missed:
-                yield f"The message did not come again, even after a restart: {candidate}."
+        if not self.candidates:
+            yield "No trial was run."
+        if untried := len(self.candidates) - len(self.trials):
+            yield f"{count_text(untried, 'trial')} did not run, because {self._why_stopped}."
+        yield from self._gaps
+
+        # A read may be missed because a cache has it. But each kind of commit, and of race, must have been tried.
+        def subject_of(candidate: Candidate) -> object:
+            return dict(candidate.keys).get("race") or (
+                candidate.site and candidate.site.commits and candidate.site.group
+            )
+
+        tried = {
+            (candidate.request, subject_of(candidate)) for candidate, trial in self.trials.items() if not trial.missed
+        }
+        for candidate, trial in self.trials.items():
+            if subject_of(candidate) and (candidate.request, subject_of(candidate)) not in tried:
+                tried.add((candidate.request, subject_of(candidate)))
+                yield f"A trial did not happen: {candidate}. The reason: {trial.missed}."
 
     def _reason_to_stop(self, runner: Trials) -> str | None:
         if runner.is_broken:
             return "even a restart did not repair the application"
-        if len(self.finished_trials) == self._options.limit:
+        if len(self.trials) == self._options.limit:
             return "--limit was reached"
         if self._options.seconds is not None and runner.clock.now_ns() >= self._options.seconds * NS_PER_S:
             return "--time was over"
         return None
 
-    def _announce_if_new(self, suspect: Suspect) -> None:
-        if suspect.cause not in self._announced_causes:
-            self._announced_causes.add(suspect.cause)
-            heading = "Late or lost" if suspect.symptom.kind == "incomplete" else "Found"
-            elapsed_s = suspect.last_ns / NS_PER_S
-            text = f"{heading} after {elapsed_s:.0f} s: {suspect.symptom.title} Fault: {suspect.candidate}"
-            self._progress.say(printable(text))
+    def _status(self, candidate: Candidate | None) -> str:
+        """Return a line such as "12 of 80 trials, 1 suspect, about 40 s left: reset at ..."."""
+        parts = [f"{len(self.trials)} of {len(self.candidates)} trials"]
+        if suspects := sum(trial.symptom is not None for trial in self.trials.values()):
+            parts.append(count_text(suspects, "suspect"))
+        if all_durations := list(chain(*self._durations_ns.values())):
+            remaining = self.candidates[len(self.trials) : self._options.limit]
+            left_s = sum(mean(self._durations_ns.get(each.kind) or all_durations) for each in remaining) / NS_PER_S
+            parts.append(f"about {left_s:.0f} s left" if left_s < 100 else f"about {left_s / 60:.0f} min left")
+        return printable(", ".join(parts) + (f": {candidate}" if candidate else "."))
+
+    # Planning.
+
+    async def _make_plan(self, runner: Trials) -> None:
+        sampler = runner.sampler
+        by_target = []
+        for target in self._selected_targets(sampler):
+            sites = await self._find_sites(sampler, target)
+            if any(site.commits for site in sites) or any(sampler.measures(target)) or target.scenario.operation:
+                by_target.append(Candidates(target, sites, self._plan, runner.may_send_again(target)))
+
+        faults: list[list[Candidate]] = []
+        known_requests = set()
+        for each in by_target:
+            # A scenario may send the same request in several steps. Only what comes together with it differs then.
+            request = each.target.label, frozenset(site.message for site in each.sites)
+            races = [
+                race for race in each.races() if request not in known_requests or ("race", "together") in race.keys
+            ]
+            faults.append([*(each.faults() if request not in known_requests else ()), *races])
+            known_requests.add(request)
+        short_plan = _in_turns(faults)
+        short_plan += self._for_the_rest(by_target, short_plan, runner.client)
+        everything = _in_turns([list(each.everything(self._options.occurrences)) for each in by_target])
+
+        short_plan = _kinds_in_turns(short_plan)
+        rest = _kinds_in_turns([candidate for candidate in dict.fromkeys(everything) if candidate not in short_plan])
+        self.candidates = short_plan + rest if self._options.is_thorough else short_plan
+        if rest and not self._options.is_thorough:
+            self.notes.append(
+                f"--thorough adds {len(rest)} trials: every message, half-open connections and long outages."
+            )
+
+    def _selected_targets(self, sampler: Sampler) -> list[Target]:
+        targets = sampler.targets()
+        names = [target.name for target in targets]
+        for text in self._options.only:
+            if not any(text.lower() in name.lower() for name in names):
+                raise BadInput(f'--only: no request has "{text}" in its name. Valid: {join_names(names)}.')
+        only = self._options.only or ("",)
+        selected = [target for target in targets if any(text.lower() in target.name.lower() for text in only)]
+        self._note("Requests that --only leaves out", [target.name for target in targets if target not in selected])
+        return selected
+
+    async def _find_sites(self, sampler: Sampler, target: Target) -> list[Site]:
+        """Return the sites of a request, for each way in which it can end.
+
+        For example, an order may end as paid or as refunded. Only the second has the messages of the refund. If we
+        mixed the two, those messages would not be in every sample, and would get no faults.
+        """
+        try:
+            usual_samples = list(await sampler.require(target, "once"))
+            by_outcome = await sampler.sample_outcomes(target)
+        except Diverged as error:
+            self._gaps.append(f"{target.name} got no trial, because {error}.")
+            return []
+        for outcome, samples in by_outcome.items():
+            if len(samples) < SAMPLE_COUNT:
+                self.notes.append(
+                    f'The outcome "{outcome}" of {target.name}, which {len(samples)} of {MAX_OUTCOME_ATTEMPTS} '
+                    "requests had without a fault. To test its messages, let an operation cause it."
+                )
+
+        sites: dict[tuple[MessageKind, int], Site] = {}
+        for samples in [each for each in by_outcome.values() if len(each) >= SAMPLE_COUNT] or [usual_samples]:
+            for site in find_sites([sample.messages for sample in samples], sampler.client):
+                sites.setdefault((site.message, site.nth), site)
+            self._gaps += _unreachable_writes(target, samples, sites.values(), sampler.client)
+        return list(sites.values())
+
+    def _for_the_rest(self, by_target: list[Candidates], plan: list[Candidate], client: TrialClient) -> list[Candidate]:
+        """Return what every link and service gets at least. Labels choose where to aim, and spare nothing."""
+        if not by_target:
+            return []
+        system = self._plan.experiment.system
+        reset_links = {each.site.group[:2] for each in plan if each.kind == "reset" and each.site}
+        more: list[Candidate | None] = []
+        for link in sorted(link for link in client.links if not system.services[link[0]].stub):
+            if link not in reset_links:
+                more.append(by_target[-1].reset_of_link(*link))
+            if client.is_server(link[1]):
+                more.append(next(filter(None, (each.burst_at(*link) for each in by_target)), None))
+
+        crashed = {candidate.crash_target for candidate in plan}
+        # A server that hands work on may lose it, so a request with such work comes first.
+        async_first = sorted(by_target, key=lambda each: not each.target.is_async)
+        for service in sorted(system.replicas(), key=client.is_server):
+            if service not in crashed and not (system.services[service].stub or system.services[service].leave_out):
+                crashes = filter(None, (each.crash_of(service) for each in async_first))
+                more.append(next(crashes, by_target[-1].crash_at_start(service)))
+        return [candidate for candidate in more if candidate]
+
+    # What is not compared.
+
+    def _note_measures(self, runner: Trials) -> None:
+        sampler = runner.sampler
+        tested = [
+            target for target in sampler.targets() if any(target.name == each.request for each in self.candidates)
+        ]
+        measures = [sampler.measures(target) for target in tested]
+        unseen = [
+            target.name
+            for target, (compared, _) in zip(tested, measures, strict=True)
+            if not compared and target.scenario.operation not in runner.application.contracts
+        ]
+        if tested and len(unseen) == len(tested):
+            self._gaps.append(
+                "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
+            )
+        else:
+            self._note("Requests that change no table and call no stub", unseen)
+        # Most unstable values are IDs and times, which nobody would expect to be compared.
+        unstable = {str(each) for _, others in measures for each in others if each.kind != "values"}
+        self._note("Changes that differ even without a fault", unstable)
+        services = self._plan.experiment.system.services
+        self._note("Services with leave_out", [name for name, service in services.items() if service.leave_out])
+        self._note("Tables that are too large", runner.watcher.too_large)
+
+    def _note(self, heading: str, names: Iterable[str]) -> None:
+        if listed := sorted(names):
+            more = f", and {len(listed) - MAX_NAMED} more" if len(listed) > MAX_NAMED else ""
+            self.notes.append(f"{heading}: {', '.join(listed[:MAX_NAMED])}{more}.")
+
+
+def _unreachable_writes(target: Target, samples: list[Sample], sites: Iterable[Site], client: TrialClient) -> list[str]:
+    """Return a gap for each link on which the request always commits with its ID something that no fault can aim at."""
+    groups = {site.group for site in sites}
+    unreachable = []
+    for sample in samples:
+        commits = [each for each in messages_with_own_id(sample.messages) if each.commits and not each.is_answer]
+        kinds = (client.kind_of(message) for message in commits)
+        unreachable.append(
+            {kind[:2]: kind for kind in kinds if kind._replace(label=asked_label(kind.label)) not in groups}
+        )
+    return [
+        f"No fault can aim at a write of {target.name}, because its label is never the same: {kind}."
+        for link, kind in unreachable[-1].items()
+        if all(link in others for others in unreachable) and link[0] != CLIENTS_NAME
+    ]
+
+
+def _in_turns(lists: list[list[Candidate]]) -> list[Candidate]:
+    return [candidate for turn in zip_longest(*lists) for candidate in turn if candidate]
+
+
+def _kinds_in_turns(candidates: list[Candidate]) -> list[Candidate]:
+    """Let the kinds of trials take turns, so that a search that is cut short has tried each."""
+    by_kind: defaultdict[str, list[Candidate]] = defaultdict(list)
+    for candidate in dict.fromkeys(candidates):
+        by_kind[candidate.kind].append(candidate)
+    return _in_turns(list(by_kind.values()))

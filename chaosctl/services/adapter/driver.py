@@ -180,8 +180,7 @@ class SystemDriver:
         query = msgspec.convert(expand(msgspec.to_builtins(request.query)), type(request.query))  # With its secrets.
         try:
             values = self._call_with_client(self._idle_probe_clients, self.system.query, query)
-            rows = [value.decode(errors="replace") if isinstance(value, bytes) else value for value in values]
-            result = QueryResult([mask(str(row)) for row in rows if row is not None])
+            result = QueryResult.of(query, values)
         except (Refused, Indeterminate) as error:
             result = QueryResult(error=mask(str(error)))
 

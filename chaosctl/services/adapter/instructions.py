@@ -96,7 +96,7 @@ def _program_instructions(
     for node in nodes:
         options = shared_options | _replica_options(system, name, node.name, carrier)
         yield Instructions(
-            recipe=ProgramRecipe(options, has_effects=bool(experiment.expect.effects)),
+            recipe=ProgramRecipe(options, has_effects=experiment.has_own_requests),
             node=node,
             namespaces=carrier.namespaces[node.name],
             start_timeout=service.start_timeout,

@@ -4,6 +4,7 @@ It adds to `HttpService` what an application of several services needs:
 
 - A service with `once = true`, such as a migration, runs to its end on one node before any program starts.
 - With effects, operations can have any name, such as "order". Each returns the ID under which its effects must appear.
+- The requests of a scenario are passed on as they are.
 - Queries read those effects, with a GET request or a command.
 """
 
@@ -11,6 +12,7 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from http import HTTPStatus
 from pathlib import Path
 
 import msgspec
@@ -20,6 +22,7 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.command import Command
 from chaosctl.services.adapter.http.exchange import APPLICATION_OPERATION, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body, suggest_path, value_at
+from chaosctl.services.adapter.http.messages import RelayedRequest
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.service import HttpService, Operation
 from chaosctl.services.adapter.http.session import HttpSession
@@ -130,7 +133,29 @@ class ProgramWithEffects(Program):
         return False
 
     def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
-        return self._perform_with_effects, [operation]
+        return (self._relay if "file" in operation else self._perform_with_effects), [operation]
+
+    def _relay(self, session: HttpSession, operation: Operation) -> str:
+        """Send the request in the operation's `file`, and write the response to its `response_file`.
+
+        They come in files because they may be long, and because their cookies must stay out of the message log.
+        """
+        try:
+            request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
+        except FileNotFoundError:
+            raise Refused("the client had given up") from None
+        try:
+            response = session.relay(request)
+        except Indeterminate as error:  # Its text has the whole URL, which may have a token.
+            raise Indeterminate(f"no answer: {error.__cause__}") from error
+        if Path(operation["file"]).exists():
+            Path(operation["response_file"]).write_bytes(msgspec.msgpack.encode(response))
+        if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise Indeterminate(f"status {response.status}")
+        if response.status >= HTTPStatus.BAD_REQUEST:
+            is_outage = response.status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+            raise Refused(f"status {response.status}", None if is_outage else ErrorCode.PRECONDITION_FAILED)
+        return str(operation["id"])
 
     def _perform_with_effects(self, session: HttpSession, operation: Operation) -> str:
         """Send an operation, and return the ID under which its effects must appear."""

@@ -32,6 +32,7 @@ from chaosctl.services.servers.postgresql_failover import (
 )
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind
 from chaosctl.services.servers.system import SystemOptions
+from chaosctl.services.servers.tables import PostgreSqlDialect
 
 if TYPE_CHECKING:
     from psycopg import Connection
@@ -94,6 +95,7 @@ class PostgreSql(SqlSystem):
         "ON CONFLICT (name) DO UPDATE SET content = old.content || excluded.content",
         "w": "INSERT INTO objects VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET content = excluded.content",
     }
+    dialect = PostgreSqlDialect()
     Options = PostgreSqlOptions
     options: PostgreSqlOptions
     _local_readers: ClassVar["WeakKeyDictionary[Connection, Connection]"] = WeakKeyDictionary()

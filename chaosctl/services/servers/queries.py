@@ -1,5 +1,7 @@
 """The queries of `[expect.effects]` and `[expect.pending]`: one type for each key, such as `sql`.
 
+`TablesQuery` and `BacklogQuery` are chaosctl's own. They show what an application does if the file declares nothing.
+
 A query needs only a way to reach its server, and knows nothing of how that was started. The runner is outside the
 application's network, so it sends each query to an adapter. The adapter writes the result to a file, because it can be
 too long for a line on its stdout.
@@ -16,6 +18,7 @@ import msgspec
 
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.system import Refused
+from chaosctl.support.masking import mask
 
 if TYPE_CHECKING:
     from chaosctl.experiment.model import QueryTable
@@ -64,24 +67,28 @@ class QueueQuery(msgspec.Struct, frozen=True, tag="queue"):
 
     queue: str
 
-    def run(self, erlang_node: list[str], environment: Mapping[str, str]) -> list[object]:
-        """Ask the server's Erlang VM, which the arguments `erlang_node` of erl_call(1) select."""
-        result = subprocess.run(
-            [find_program("erl_call"), *erlang_node, "-R", "-e"],
-            input=LIST_QUEUES_IN_ERLANG,
-            env=environment,
-            capture_output=True,
-            text=True,
-            timeout=MAX_QUERY_S,
-            check=False,
-        )
-        encoded = re.fullmatch(r'\{ok, "(.*)"\}', result.stdout.strip())
-        if encoded is None:
-            raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
-        lengths: dict[str, int] = json.loads(b64decode(encoded[1]))
+    def run(self, lengths: Mapping[str, int]) -> list[object]:
         if self.queue not in lengths:
             raise Refused(f'there is no queue "{self.queue}". Queues: {", ".join(lengths) or "none"}.')
         return [lengths[self.queue]]
+
+
+def queue_lengths(erlang_node: list[str], environment: Mapping[str, str]) -> dict[str, int]:
+    """Ask the Erlang VM of RabbitMQ, which the arguments `erlang_node` of erl_call(1) select."""
+    result = subprocess.run(
+        [find_program("erl_call"), *erlang_node, "-R", "-e"],
+        input=LIST_QUEUES_IN_ERLANG,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=MAX_QUERY_S,
+        check=False,
+    )
+    encoded = re.fullmatch(r'\{ok, "(.*)"\}', result.stdout.strip())
+    if encoded is None:
+        raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
+    lengths: dict[str, int] = json.loads(b64decode(encoded[1]))
+    return lengths
 
 
 class HttpQuery(msgspec.Struct, frozen=True, tag="get"):
@@ -98,7 +105,17 @@ class CommandQuery(msgspec.Struct, frozen=True, tag="command"):
     command: list[str]
 
 
-Query = SqlQuery | RedisQuery | QueueQuery | HttpQuery | CommandQuery
+class TablesQuery(msgspec.Struct, frozen=True, tag="tables"):
+    """The rows that have changed since the reading with the token `after`. Its one value is a `TablesReading`."""
+
+    after: str
+
+
+class BacklogQuery(msgspec.Struct, frozen=True, tag="backlog"):
+    """All queues of a broker, or whatever may serve as one. Its one value is their sizes by name."""
+
+
+Query = SqlQuery | RedisQuery | QueueQuery | HttpQuery | CommandQuery | TablesQuery | BacklogQuery
 
 
 def query_of(table: "QueryTable") -> Query:
@@ -122,3 +139,12 @@ class QueryResult(msgspec.Struct, frozen=True):
 
     rows: list[str] = []
     error: str = ""
+    document: msgspec.Raw = msgspec.Raw(b"null")
+    """In place of `rows`: the value of a `TablesQuery` or a `BacklogQuery`."""
+
+    @classmethod
+    def of(cls, query: Query, values: list[object]) -> "QueryResult":
+        if isinstance(query, TablesQuery | BacklogQuery):
+            return cls(document=msgspec.Raw(msgspec.json.encode(values[0])))
+        rows = [value.decode(errors="replace") if isinstance(value, bytes) else value for value in values]
+        return cls([mask(str(row)) for row in rows if row is not None])

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.services.linux.ports import split_address
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.queries import QueueQuery
+from chaosctl.services.servers.queries import BacklogQuery, QueueQuery, queue_lengths
 from chaosctl.services.servers.system import VERSION_PATTERN, System, SystemOptions
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ class RabbitMq(System):
     drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
-    queries = ("queue",)
+    queries = ("queue", "backlog")
     failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions
@@ -181,13 +181,14 @@ class RabbitMq(System):
         message = client.basic_get(QUEUE_NAME, no_ack=True)
         return None if message is None else json.loads(message.body)
 
-    def query(self, client: "Channel", query: QueueQuery) -> list[object]:  # noqa: ARG002 - AMQP cannot answer it.
+    def query(self, client: "Channel", query: QueueQuery | BacklogQuery) -> list[object]:  # noqa: ARG002 - AMQP cannot answer it.
         host, port = self.node.listen_address(PEER_PORT)
         if self._has_cluster:
             erlang_node = ["-address", f"{host}:{port}", "-c", CLUSTER_COOKIE]
         else:
             erlang_node = ["-address", f"127.0.0.1:{port}"]  # It finds the cookie in the server's HOME.
-        return query.run(erlang_node, {**os.environ, **self.environment})
+        lengths = queue_lengths(erlang_node, {**os.environ, **self.environment})
+        return [lengths] if isinstance(query, BacklogQuery) else query.run(lengths)
 
     @classmethod
     def version(cls) -> str:

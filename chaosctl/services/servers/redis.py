@@ -4,14 +4,18 @@ By default Redis only takes occasional snapshots, so a crash loses acknowledged 
 writes before it answers, and syncs every second or every time (Redis manual, "Redis persistence").
 """
 
+import re
+from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from chaosctl.experiment.compose.servers import Login
 from chaosctl.node.pattern import BrokerSync
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.queries import RedisQuery
+from chaosctl.services.servers.queries import BacklogQuery, RedisQuery
 from chaosctl.services.servers.system import System, SystemOptions
+from chaosctl.services.traffic.labels import mask_name
 
 if TYPE_CHECKING:
     from redis import Connection
@@ -34,6 +38,23 @@ DURABILITY_PROMISES: dict[BrokerSync, str] = {
 }
 """What Redis has done with a message before it acknowledges the message."""
 
+COLLECTION_SIZES_IN_LUA = """
+redis.call('SELECT', ARGV[1])
+local sizes, commands = {}, {list = 'LLEN', set = 'SCARD', zset = 'ZCARD', hash = 'HLEN'}
+for _, key in ipairs(redis.call('SCAN', 0, 'COUNT', 100000)[2]) do
+    local kind = redis.call('TYPE', key).ok
+    if commands[kind] then
+        table.insert(sizes, {key, redis.call(commands[kind], key)})
+    elseif kind == 'stream' then
+        for _, group in ipairs(redis.call('XINFO', 'GROUPS', key)) do
+            table.insert(sizes, {key, group[6] + (group[12] or 0)})
+        end
+    end
+end
+return sizes
+"""
+"""A stream keeps its entries, so it counts only those that a group has not acknowledged (`pending` and `lag`)."""
+
 
 class RedisOptions(SystemOptions, frozen=True):
     """The persistence policy."""
@@ -48,7 +69,7 @@ class Redis(System):
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
     drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
     ports = (PORT,)
-    queries = ("redis",)
+    queries = ("redis", "backlog")
     is_cluster = False
     Options = RedisOptions
     options: RedisOptions
@@ -81,12 +102,23 @@ class Redis(System):
     def is_ready(self, client: "Connection") -> bool:
         return bool(self.query(client, RedisQuery(["DBSIZE"])))  # Fails while Redis loads its data.
 
-    def query(self, client: "Connection", query: RedisQuery) -> list[object]:
+    def query(self, client: "Connection", query: RedisQuery | BacklogQuery) -> list[object]:
         def execute(*words: str) -> object:
             client.send_command(*words)
             return client.read_response()
 
+        if isinstance(query, BacklogQuery):
+            return [_collection_sizes(execute)]
         return query.run(execute)
+
+
+def _collection_sizes(execute: Callable[..., Any]) -> Counter[str]:
+    """Return the number of items in all lists, sets, hashes and streams. Keys that differ only in an ID add up."""
+    sizes: Counter[str] = Counter()
+    for database in re.findall(r"db([0-9]+):", str(execute("INFO", "keyspace"))):
+        for key, size in execute("EVAL", COLLECTION_SIZES_IN_LUA, "0", database):
+            sizes[mask_name(key)] += size
+    return sizes
 
 
 def _server_command(folder: Path, options: RedisOptions) -> list[str]:

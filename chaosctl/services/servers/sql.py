@@ -11,11 +11,13 @@ List-append is the default workload. A list reveals the order of its writes, so 
 """
 
 from collections.abc import Callable
+from functools import cached_property
 from typing import Any, ClassVar, Literal, TypeVar
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.servers.queries import SqlQuery
+from chaosctl.services.servers.queries import SqlQuery, TablesQuery
 from chaosctl.services.servers.system import Refused, System
+from chaosctl.services.servers.tables import Dialect, TableReader
 
 T = TypeVar("T")
 
@@ -39,7 +41,8 @@ class SqlSystem(System):
     """A server with transactions. The table `objects` holds lists or registers, and `elements` holds a set."""
 
     workloads: ClassVar[tuple[str, ...]] = ("txn-list-append", "txn-rw-register", "g-set")
-    queries = ("sql",)
+    queries = ("sql", "tables")
+    dialect: ClassVar[Dialect]
     upserts: ClassVar[dict[WriteKind, str]]
     """The server's statements that extend an object and that overwrite it. Both take the key and a text."""
 
@@ -66,8 +69,14 @@ class SqlSystem(System):
         """Return all elements of the set."""
         return self._transact(client, _read_elements)
 
-    def query(self, client: DbConnection, query: SqlQuery) -> list[object]:
+    def query(self, client: DbConnection, query: SqlQuery | TablesQuery) -> list[object]:
+        if isinstance(query, TablesQuery):
+            return [self._table_reader.read(client, query.after)]
         return query.run(client)
+
+    @cached_property
+    def _table_reader(self) -> TableReader:
+        return TableReader(self.dialect)
 
     def _write_object(self, cursor: Cursor, kind: WriteKind, key: int, value: int) -> None:
         """Append to a list, which is stored as ",1,2", or overwrite a register, which is stored as "2"."""

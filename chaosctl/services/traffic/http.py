@@ -13,6 +13,7 @@ next request. We only listen, and a client may send several requests without wai
 
 import re
 from collections import deque
+from collections.abc import Iterable
 from http import HTTPStatus
 from itertools import count
 from typing import NamedTuple
@@ -30,6 +31,7 @@ STREAM_TYPES = (b"text/event-stream", b"application/x-ndjson")
 """In a body of these types, each line is a message."""
 
 _FIRST_WORD = re.compile(rb"[A-Z][A-Z/.01-]{0,19}")
+_IDEMPOTENCY_HEADER = re.compile(rb"idempoten|-delivery$|^webhook-id$", re.IGNORECASE)
 _FIRST_LINE = re.compile(rb"[A-Z-]{1,20} \S+ HTTP/1\.[01]|HTTP/1\.[01] ")
 
 
@@ -57,7 +59,9 @@ class HttpParser:
                 raise Unreadable("a tunnel through HTTP")
 
             path = mask_name(urlsplit(head.target).path)
-            meaning = Meaning(f"{method} {path}", exchange, commits=method not in SAFE_METHODS)
+            key = head.target if method in ("PUT", "DELETE") else idempotency_key(head.headers)
+            commits = method not in SAFE_METHODS
+            meaning = Meaning(f"{method} {path}", exchange, commits, idempotency_key=hash(key) if key else 0)
             self._unanswered.append(Request(method, meaning))  # Before the body: a server need not wait for it.
             check_table_size(self._unanswered, "unanswered requests")
             yield from _read_body(stream, connection)
@@ -110,6 +114,11 @@ class HttpParser:
 
     def _part_of(self, answer: Meaning) -> Meaning:
         return Meaning(answer.label and f"part of {answer.label}", next(self._part_exchanges), is_answer=True)
+
+
+def idempotency_key(headers: Iterable[tuple[bytes, bytes]]) -> bytes | None:
+    """Return the value of a header such as `Idempotency-Key`, by which a server recognises a repeated request."""
+    return next((value for name, value in headers if _IDEMPOTENCY_HEADER.search(name)), None)
 
 
 def _read_head(stream: ByteStream, connection: h11.Connection) -> Parsing[object]:

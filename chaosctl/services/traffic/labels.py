@@ -42,6 +42,11 @@ class AnswerKind(StrEnum):
     ERROR = "error answer to"
 
 
+def asked_label(label: str) -> str:
+    """Return the label of the request that a message answers, or else its own."""
+    return re.sub(f"^({'|'.join(AnswerKind)}) ", "", label)
+
+
 class Meaning(msgspec.Struct, frozen=True):
     """What a parser knows about a message. `ByteStream` adds its position and its IDs to make a `Frame`."""
 
@@ -52,6 +57,8 @@ class Meaning(msgspec.Struct, frozen=True):
     commits: bool = False
     """Whether the message may make a lasting change, or confirms one."""
     is_answer: bool = False
+    idempotency_key: int = 0
+    """A digest that is the same if the receiver can tell that the request is sent again, or else 0."""
 
     def answer(self, outcome: AnswerKind = AnswerKind.OK) -> "Meaning":
         """Return the meaning of the answer to this request."""

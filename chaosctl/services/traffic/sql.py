@@ -10,7 +10,7 @@ upper case. If in doubt, a statement counts as one that may write.
 import re
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, pairwise
 from typing import NamedTuple
 
 from chaosctl.services.traffic.labels import MAX_NAME_LENGTH, LabelList
@@ -60,6 +60,7 @@ _NON_WRITING_VERBS = frozenset(
     "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
 )
 _UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
+_LOCK_STRENGTHS = ("UPDATE", "NO")  # FOR NO KEY UPDATE.
 _VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
 _WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
 _RESERVED_WORDS = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
@@ -161,7 +162,8 @@ def _describe_select(tokens: list[str], words: list[str]) -> Statement:
         name = _clean_name(tokens[index])
         is_function = index + 1 < len(words) and words[index + 1] == "("
         if not is_function:
-            return Statement(f"SELECT {name}")
+            is_locking = any(word == "FOR" and after in _LOCK_STRENGTHS for word, after in pairwise(words))
+            return Statement(f"SELECT {name} FOR UPDATE" if is_locking else f"SELECT {name}")
         if not _READ_ONLY_FUNCTION.fullmatch(name):
             return Statement(f"SELECT {name}()", may_write=True)
         fallback_label = fallback_label or f"SELECT {name}()"

@@ -41,6 +41,7 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
     is_answer: bool = False
     commits: bool = False
     """The message may make a lasting change, or answers such a message without an error."""
+    idempotency_key: int = 0
     exchange: int = 0
     """A number that related messages of one connection share.
 
@@ -132,6 +133,7 @@ class ByteStream:
                 label=mask_bytes(meaning.label.encode(), replacement=b"*").decode(),
                 is_answer=meaning.is_answer,
                 commits=meaning.commits,
+                idempotency_key=meaning.idempotency_key,
                 exchange=meaning.exchange,
                 ids=self.ids.find(bytes(self._message_head)) if ids is None else ids,
             )

@@ -169,7 +169,7 @@ def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) 
     [
         ('/* from secret */ INSERT INTO "public"."Order" ("id") VALUES ($1)', "INSERT Order!"),
         (r"SELECT 'from secret', E'\' from secret', $x$ from secret; $x$ FROM orders", "SELECT orders"),
-        ("SELECT extract(epoch FROM at), a IS DISTINCT FROM b FROM orders FOR UPDATE", "SELECT orders"),
+        ("SELECT extract(epoch FROM at), a IS DISTINCT FROM b FROM orders FOR UPDATE", "SELECT orders FOR UPDATE"),
         ("SELECT count(*) FROM (SELECT 1 FROM orders) AS anon_1", "SELECT orders"),
         ("WITH next AS (SELECT id FROM job FOR UPDATE) UPDATE ONLY boss.job SET a = 1", "UPDATE job!"),
         ("WITH a AS (DELETE FROM job RETURNING *) INSERT INTO done TABLE a", "DELETE job, INSERT done!"),

@@ -127,13 +127,12 @@ def _find_surplus_ids(
 
 
 def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: list[Trace]) -> CheckResult:
-    """Report the lost operations as overdue. If all may merely be late, they are only suspected."""
-    lost = [trace for trace in incomplete if final.is_conclusive or _was_never_stored(final, trace)]
+    """Report the operations as overdue. If they may merely be late, they are only suspected."""
     # Acknowledged operations make the better examples, so they come first.
-    reported = sorted(lost or incomplete, key=lambda trace: not trace.is_acknowledged)
+    reported = sorted(incomplete, key=lambda trace: not trace.is_acknowledged)
     evidence = [_trace_evidence(trace) for trace in reported[:MAX_SHOWN_OPERATIONS]]
     why = f"{count_text(len(reported), 'operation')} had incomplete effects after {_wait_text(final)}"
-    if not lost:
+    if not final.is_conclusive:
         return as_suspected(
             untested(f"{why}.", *evidence, incomplete=len(reported)), _why_inconclusive(recording, final)
         )
@@ -142,7 +141,7 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
     # runner has extended its wait by `overtime_ns` to make up for such delays, so that part is not required.
     required_wait_ns = final.until_ns - final.since_ns - final.overtime_ns
     return overdue(
-        f"{why}, and {_why_lost(final)}.",
+        f"{why}, and {'nothing was pending' if final.ending == 'idle' else 'the deadline had passed'}.",
         *evidence,
         since_ns=final.since_ns,
         until_ns=final.until_ns,
@@ -150,16 +149,6 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
         waits_for=recording.info.nodes,
         incomplete=len(reported),
     )
-
-
-def _was_never_stored(final: FinalReading, trace: Trace) -> bool:
-    """Return whether a request left nothing behind, so that waiting longer cannot bring its effects.
-
-    That is so if it has no effect, no work is pending, and no commit for it reached a server that could queue work.
-    """
-    if any(trace.counts.values()) or any(final.reading.pending.values()):
-        return False
-    return trace.attempt is not None and trace.attempt.key in final.never_stored
 
 
 def _judge_complete(recording: Recording, final: FinalReading, traces: list[Trace]) -> CheckResult:
@@ -184,13 +173,6 @@ def _outcome_names(final: FinalReading) -> list[str]:
     for contract in final.contracts.values():
         names += [name for name in contract.outcomes if name and name not in names]
     return names
-
-
-def _why_lost(final: FinalReading) -> str:
-    """Explain why the effects that count as lost are not merely late."""
-    if not final.is_conclusive:
-        return "no commit had reached a server"
-    return "nothing was pending" if final.ending == "idle" else "the deadline had passed"
 
 
 def _why_inconclusive(recording: Recording, final: FinalReading) -> str:

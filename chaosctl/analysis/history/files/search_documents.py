@@ -24,7 +24,7 @@ import msgspec
 
 from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.history.request_flow import RequestFlow, request_flow
+from chaosctl.analysis.history.request_flow import RequestFlow, trial_flow
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput
 
@@ -313,30 +313,26 @@ EXPLORATION_FILE = "explore.json"
 
 
 class Finding(msgspec.Struct, kw_only=True):
-    """Trials that went wrong in the same way."""
+    """Trials that went wrong for the same cause."""
 
     title: str
     verdict: Literal["fail", "unknown"]
-    why: str
-    """What the checks say."""
+    cause: str
+    """Its key in `[expect.accept]`."""
     faults: list[str]
     """The fault of each of these trials. The fields below are about the first trial."""
-    request_id: str
-    observed: str
-    """What the client was told, and which effects of the request (such as a payment) were found."""
-    repeated: int = 0
-    """How often the trial ran alone, on new servers."""
-    reproduced: int = 0
-    """How many of these repetitions went wrong."""
-    file: str
-    """The experiment that repeats the trial."""
+    details: list[str]
+    """Sentences on what was found, and on why it is not proven."""
+    file: str = ""
+    """The regression test, if its trial has gone wrong again on new servers."""
     run: list[str] = []
-    """The run that has the request, as the parts of a path from the folder of explore.json."""
+    """The run that has the trial, as the parts of a path from the folder of explore.json."""
+    trial: int
+    """The position of the trial in that run."""
 
     def flow_in(self, folder: Path) -> RequestFlow:
-        """Read the messages of the request, given the folder of explore.json. Raises BadInput for a damaged run."""
-        run = read_run(safe_join(folder, *self.run))
-        return request_flow(run.recording, self.request_id)
+        """Read the messages of the trial, given the folder of explore.json. Raises BadInput for a damaged run."""
+        return trial_flow(read_run(safe_join(folder, *self.run)).recording, self.trial)
 
 
 class ApplicationExploration(msgspec.Struct, kw_only=True):
@@ -350,13 +346,17 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     exit_code: int
     why: str
     is_interrupted: bool
-    messages: int
-    """The number of messages at which faults were planned."""
+    requests: int
+    """The number of requests for which trials were planned."""
     planned: int
     """The number of trials that were planned."""
     tried: int
     """The number of trials that ran."""
     findings: list[Finding]
+    accepted: list[str]
+    """The findings that `[expect.accept]` has, each with its reason."""
+    remarks: list[str]
+    """What was unusual, but is no failure."""
     gaps: list[str]
     """What should have been tested and was not. Each prevents a pass."""
     not_tested: list[str]

@@ -37,12 +37,15 @@ TRANSPORT_ERRORS = (OSError, ValueError)
 
 
 class HttpClient:
-    """Sends requests from any thread, on the connection that was used last. It keeps cookies.
+    """Sends requests from any thread, on the connection that was used last.
 
     `hostname` is the name that certificates must have, if that is not the host of the URL.
     """
 
-    def __init__(self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None) -> None:
+    def __init__(
+        self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None, *, keeps_cookies: bool = True
+    ) -> None:
+        self._keeps_cookies = keeps_cookies
         self._timeout_s = timeout_s
         self._ca_file = ca_file
         self._hostname = hostname
@@ -109,7 +112,7 @@ class HttpClient:
 
     def _store_cookies(self, url: str, cookies: list[str]) -> None:
         """Put the values of Set-Cookie headers into the jar, which takes them only in the objects of urllib."""
-        if not cookies:
+        if not cookies or not self._keeps_cookies:
             return
         headers = Message()
         for cookie in cookies:

@@ -32,14 +32,28 @@ _VALID_TARGET = re.compile(r"[!-~]+")  # Visible ASCII.
 _VALID_HEADER_LINE = re.compile(r"[!-9;-~]+: [\t -~\x80-\xff]*")  # A name has no colon, and a value no line break.
 
 
+class RelayedRequest(msgspec.Struct, frozen=True):
+    """A request of a scenario, which the adapter passes on as it is."""
+
+    method: str
+    target: str
+    headers: dict[str, str]
+    body: bytes
+
+
 class Response(msgspec.Struct, frozen=True):
     """A complete answer. The body is decompressed."""
 
     status: int
     body: bytes
-    location: str | None
+    headers: dict[bytes, str]
+    """By their names in lower case, without Set-Cookie."""
     cookies: list[str]
     """The values of its Set-Cookie headers."""
+
+    @property
+    def location(self) -> str | None:
+        return self.headers.get(b"location")
 
     @property
     def is_2xx(self) -> bool:
@@ -117,7 +131,7 @@ class ResponseReader:
         if name == b"set-cookie":
             self._cookies.append(text)
         else:
-            self._headers[name] = text
+            self._headers[name] = f"{self._headers[name]}, {text}" if name in self._headers else text
 
     def on_headers_complete(self) -> None:
         self._status = self._parser.get_status_code()
@@ -135,7 +149,7 @@ class ResponseReader:
         self.response = Response(
             status=self._status,
             body=_decompress(bytes(self._body), encoding),
-            location=self._headers.get(b"location"),
+            headers=self._headers,
             cookies=self._cookies,
         )
 

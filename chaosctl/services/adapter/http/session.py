@@ -18,7 +18,7 @@ from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, place
 from chaosctl.services.adapter.http.client import HttpClient
 from chaosctl.services.adapter.http.exchange import REDIRECT_STATUSES, Exchange, RequestTemplate
 from chaosctl.services.adapter.http.json_paths import parse_body
-from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Indeterminate, Refused
@@ -44,6 +44,7 @@ class HttpSession:
         self._node_values = node_values
         self._timeout_s = timeout_s
         self._client = HttpClient(timeout_s, options.ca_file, options.tls_name)
+        self._relay_client = HttpClient(timeout_s, options.ca_file, options.tls_name, keeps_cookies=False)
 
         self.ready_url = fill_text(options.ready, node_values)
         ready = urlsplit(self.ready_url)
@@ -62,12 +63,17 @@ class HttpSession:
         with closing(self._client.with_timeout(timeout_s)) as slow_client:
             return self._send_with(slow_client, request, values, MAX_REDIRECTS)
 
+    def relay(self, request: RelayedRequest) -> Response:
+        """Send a request of a scenario. Logins, cookies and redirects are the scenario's business."""
+        return self._relay_client.send(request.method, self._origin + request.target, request.headers, request.body)
+
     def get_ready_url(self, values: PlaceholderValues) -> Response:
         return self._client.send("GET", self.ready_url, self._headers({}, values))
 
     def close(self) -> None:
         """Close the idle connections. The session stays usable."""
         self._client.close()
+        self._relay_client.close()
 
     # The login
 

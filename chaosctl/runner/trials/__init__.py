@@ -1,0 +1,8 @@
+"""Trials: one request to an otherwise idle application, with one fault or one competitor. `run` and `explore` use them.
+
+- `client.py` sends single requests, and watches the messages that they cause.
+- `walk.py` takes a new copy of the scenario to the request under test, the *target*.
+- `samples.py` learns what the target does without a fault: alone, twice in a row, and for two users.
+- `outcome.py` waits for the work of a trial, and compares its changes with those samples.
+- `driver.py` runs the trials, one after the other.
+"""

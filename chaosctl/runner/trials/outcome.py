@@ -1,0 +1,279 @@
+"""Waits for the work of a trial, and decides whether its outcome is also possible without the fault.
+
+    trial       must end like
+    fault       the request once. If the client has sent it again after an error, also like twice in a row.
+    twice       twice in a row
+    two users   one after the other
+    together    one of the two orders
+
+A request with `retries` or an idempotency key must always end like once. One that fails may also have changed nothing.
+
+Late is not lost. Missing work is waited for while there is a sign that it may still come: a queue or an outbox has
+grown, or a program polls the table in which it is unfinished. Without such a sign, it is lost after a silence.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.changes import Changes, Difference, Measure, differences
+from chaosctl.analysis.history.effects import Trace
+from chaosctl.analysis.history.records import UnservedOperation
+from chaosctl.analysis.history.trials import Symptom, SymptomKind, symptom_in
+from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
+from chaosctl.analysis.verdict.machine import lost_to_delays_ns
+from chaosctl.runner.trials.client import Answer
+from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
+from chaosctl.runner.trials.walk import Target, Way
+from chaosctl.services.traffic.labels import asked_label
+from chaosctl.support.units import to_ns
+
+RETRY_COLUMN = re.compile(r"attempt|retr(y|ies)|tries|error|fail", re.IGNORECASE)
+"""A fault rightly changes what such a column says."""
+
+UNDECLARED_SETTLE_FACTOR = 3
+"""Without `[expect.pending]`, missing work gets this many times the `settle` time: a program may retry from memory."""
+
+MAX_DETAILS = 4
+
+HOW_SENT = {"twice": "sent twice at once", "two-users": "sent by two users at once", "together": "sent together with"}
+
+
+class Reference(NamedTuple):
+    """A way in which a trial may end."""
+
+    target: Target
+    way: Way
+    wording: str
+    """Begins a sentence that compares with it."""
+
+    @property
+    def changes(self) -> Changes:
+        return self.target.samples[self.way][-1].changes
+
+    @property
+    def success_count(self) -> int:
+        return sum(answer.is_success for answer in self.target.samples[self.way][-1].answers)
+
+
+@dataclass
+class Outcome:
+    """One trial, from just before its first request. `way` is "once" for a fault."""
+
+    sampler: Sampler
+    target: Target
+    way: Way
+    since_ns: int
+    complete_ids: set[str]
+    """The IDs that had all their effects before the trial."""
+    known_ids: set[str]
+    is_patient: bool
+    """Whether to wait as long as a verdict needs. A search only looks for suspects."""
+    answers: list[Answer] = field(default_factory=list)
+    changes: Changes = field(default_factory=dict)
+    traces: list[Trace] = field(default_factory=list)
+    """Those of new IDs, and of earlier ones that have lost an effect."""
+    stopped_before: str = ""
+    doubt: str = ""
+    """Why missing work may still come."""
+
+    @property
+    def is_sent_twice(self) -> bool:
+        """Whether the application may rightly have done the request twice."""
+        is_repeated = self.way == "twice" or (self.way == "once" and len(self.answers) > 1)
+        return is_repeated and not self.target.is_idempotent
+
+    # What is allowed.
+
+    def references(self) -> list[Reference]:
+        """Return the ways in which the trial may end, besides with no change."""
+        target = self.target
+        once = Reference(target, "once", "Without a fault" if self.way == "once" else "Sent once")
+        if self.way == "once":
+            return [once, Reference(target, "twice", "Sent twice without a fault")] if self.is_sent_twice else [once]
+        if self.way == "twice" and target.is_idempotent:
+            return [once]
+
+        racers = [target, target.partner] if self.way == "together" and target.partner else [target]
+        references = [Reference(racer, self.way, "One after the other") for racer in racers]
+        # A request that has failed may have left the other one alone.
+        for racer, other_answer in zip([racers[0], racers[-1]], reversed(self.answers), strict=False):
+            if not other_answer.is_success:
+                references.append(Reference(racer, "once", "If one of the two fails"))
+        return references
+
+    def differences(self) -> tuple[Reference, list[Difference]]:
+        """Return the reference that the changes are closest to, and how they differ from it."""
+        measures, _ = self.sampler.measures(self.target)
+        if self.way == "once":
+            measures = {each for each in measures if each.kind == "calls" or not RETRY_COLUMN.search(each.detail)}
+        references = self.references()
+        if not any(answer.is_success for answer in self.answers) and not differences(self.changes, {}, measures):
+            return references[0], []
+        compared = [(each, self._unexcused(differences(self.changes, each.changes, measures))) for each in references]
+        return min(compared, key=lambda pair: len(pair[1]))
+
+    def _unexcused(self, found: list[Difference]) -> list[Difference]:
+        """Leave out the duplicates that an effect with `times = "at-least-once"` allows, and what comes with them."""
+        effects = self.sampler.application.experiment.expect.effects
+        surplus = [each.measure for each in found if each.is_surplus and each.measure.kind == "effect"]
+        if surplus and all(effects[measure.subject].times == "at-least-once" for measure in surplus):
+            return [each for each in found if not each.is_surplus and each.measure.kind != "values"]
+        return found
+
+    # Waiting.
+
+    async def read(self) -> None:
+        """Read the changes and the effects."""
+        sampler = self.sampler
+        self.changes = await sampler.watcher.read()
+        await sampler.application.refresh()
+        damaged = [each for each in sampler.application.traces if each.is_incomplete and each.id in self.complete_ids]
+        self.traces = sampler.new_traces(self.known_ids) + damaged
+        missing = sampler.client.missing_since(self.since_ns, self.target.commits)
+        self.stopped_before = next((kind.label for kind in missing if asked_label(kind.label) == kind.label), "")
+
+    async def wait_for_work(self, timeout_ns: int) -> list[UnservedOperation]:
+        """Read until the outcome is right or final. This is a `Wait`: it fails if work may still come at the end."""
+        sampler = self.sampler
+        clock = sampler.client.clock
+        start_ns = changed_ns = clock.now_ns()
+        while True:
+            earlier = self.changes, self.traces
+            await sampler.client.wait_for_quiet(sampler.quiet_ns(self.target))
+            backlog = await self._backlog()  # First: work that ends between two queries then shows up in one of them.
+            await self.read()
+            now_ns = clock.now_ns()
+            if (self.changes, self.traces) != earlier:
+                changed_ns = now_ns
+            symptom = self.symptom()
+            is_final = symptom is None or symptom.kind in ("doubled", "race")
+            self.doubt = sampler.watcher.error or ("" if is_final else self._why_work_may_come(backlog))
+            patience_ns = self._patience_ns(is_final=is_final, has_backlog=bool(backlog))
+            stalled_ns = lost_to_delays_ns(
+                sampler.application.machine_stalls(), changed_ns, now_ns, MIN_DELAY_SHARE * patience_ns
+            )
+            is_over = now_ns - changed_ns >= patience_ns + min(stalled_ns, timeout_ns)
+            if not self.doubt and (is_over or (symptom is None and not backlog)):
+                break
+            if now_ns - start_ns >= max(timeout_ns, 0 if self.doubt else 2 * patience_ns):
+                break
+            await clock.sleep(AFTERMATH_NS // 2)
+        if backlog and not self.doubt:
+            await sampler.watcher.forget_backlog(logs=backlog if symptom is None and not self.is_patient else ())
+        return [UnservedOperation("The application", "a request completely", self.doubt)] if self.doubt else []
+
+    async def _backlog(self) -> dict[str, float]:
+        sampler = self.sampler
+        if not (self.target.is_async or sampler.application.experiment.expect.pending or self.way == "once"):
+            return {}
+        usual_tables = {measure.subject for measures in sampler.measures(self.target) for measure in measures}
+        return await sampler.watcher.backlog(self.changes, usual_tables)
+
+    def _patience_ns(self, *, is_final: bool, has_backlog: bool) -> int:
+        """Return for how long nothing must have changed before the outcome counts."""
+        sampler = self.sampler
+        expect = sampler.application.experiment.expect
+        settle_ns = sampler.application.settle_ns
+        if is_final and has_backlog:  # It may repeat something.
+            return sampler.application.timeout_ns if expect.pending else settle_ns
+        if is_final or not self.is_patient:
+            return sampler.patience_ns + AFTERMATH_NS if self.target.is_async else AFTERMATH_NS
+        if expect.deadline:
+            return to_ns(expect.deadline)
+        return settle_ns if expect.pending or not self.target.is_async else UNDECLARED_SETTLE_FACTOR * settle_ns
+
+    def _why_work_may_come(self, backlog: dict[str, float]) -> str:
+        """Return the sign that missing work is only late, or "" if there is none."""
+        sampler = self.sampler
+        expect = sampler.application.experiment.expect
+        if expect.deadline and self.is_patient:
+            return ""
+        if backlog:
+            return "work is pending ({})".format(", ".join(f"{size:g} in {name}" for name, size in backlog.items()))
+        if expect.pending or not self.target.is_async:
+            return ""
+
+        polled = {word for kind in sampler.client.background_kinds for word in re.findall(r"\w+", kind.label)}
+        for difference in self.differences()[1]:
+            if difference.measure.kind in ("amount", "values") and difference.measure.subject in polled:
+                return f"a program polls {difference.measure.subject}"
+        return next((f"chaosctl cannot see what is pending in {name}" for name in self._opaque_services()), "")
+
+    def _opaque_services(self) -> Iterator[str]:
+        """Yield the services to which the request hands work, and whose queues cannot be read."""
+        sampler = self.sampler
+        queries = sampler.application.queries
+        readable = {*queries.services_that_answer("tables"), *queries.services_that_answer("backlog")}
+        for sample in self.target.usual:
+            for message in sample.messages:
+                dest = sampler.client.kind_of(message).dest
+                if message.commits and not message.is_answer and dest not in readable:
+                    is_stub = sampler.client.system.services[dest].stub
+                    if not is_stub and not sampler.client.is_background(message):
+                        yield dest
+
+    # The result.
+
+    def symptom(self) -> Symptom | None:
+        """Return what is wrong as of the last reading. Declared effects come first, because the user has named them."""
+        symptom = self._broken_contract() or self._wrong_changes() or self._impossible_answers()
+        if symptom is None:
+            return None
+        if self.way != "once":
+            return replace(symptom, kind="race")
+        if symptom.kind != "lost":
+            return symptom
+        if self.answers[0].status != self.target.status:
+            return replace(symptom, kind="half done")
+        return replace(symptom, stopped_before=self.stopped_before)
+
+    def _broken_contract(self) -> Symptom | None:
+        earlier = [trace for trace in self.traces if trace.id in self.complete_ids]
+        if earlier:
+            lost = sorted({effect for trace in earlier for effect, count in trace.counts.items() if not count})
+            title = f"Earlier requests lost their effects: {len(earlier)} had them before this fault."
+            return Symptom(kind="wiped", title=title, subjects=lost)
+        return None if self.is_sent_twice else symptom_in(self.traces, self.sampler.application.contracts)
+
+    def _wrong_changes(self) -> Symptom | None:
+        reference, found = self.differences()
+        if not found:
+            return None
+        first, *others = (difference.describe(reference.wording) for difference in found)
+        more = [f"{len(others) - MAX_DETAILS} more differ."] if len(others) > MAX_DETAILS else []
+        kind: SymptomKind = (
+            "doubled" if all(each.is_surplus for each in found if each.measure.kind != "values") else "lost"
+        )
+        if all(each.measure.kind == "values" for each in found):
+            kind = "lost"
+        return Symptom(
+            kind=kind,
+            title=f"{self.target.name}, {self._how_sent()}: {first}",
+            details=others[:MAX_DETAILS] + more,
+            subjects=sorted({_subject_of(difference.measure) for difference in found}),
+        )
+
+    def _impossible_answers(self) -> Symptom | None:
+        """Find two different requests that have both succeeded, although one is refused in either order."""
+        if self.way not in ("two-users", "together") or not all(answer.is_success for answer in self.answers):
+            return None
+        if any(reference.success_count > 1 for reference in self.references()):
+            return None
+        title = f"{self.target.name}, {self._how_sent()}: both succeeded. One after the other, one is refused."
+        return Symptom(kind="race", title=title, subjects=["answers"])
+
+    def _how_sent(self) -> str:
+        if self.way == "together" and self.target.partner:
+            return f"{HOW_SENT[self.way]} {self.target.partner.name}"
+        if self.way != "once":
+            return HOW_SENT[self.way]
+        return "sent again after an error" if len(self.answers) > 1 else f"answered with {self.answers[0].status}"
+
+
+def _subject_of(measure: Measure) -> str:
+    """Return the name for a wrong measure. A table is named whole, unless only a number in it is wrong."""
+    return str(measure) if measure.kind == "amount" else measure.subject

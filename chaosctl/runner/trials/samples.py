@@ -1,0 +1,395 @@
+"""Learns what each request does without a fault. The application itself thus gives the right answer for every trial.
+
+The *warm-up* runs each scenario once to fill pools and caches, and watches the idle application. It then runs each
+three more times, and takes a *sample* of every request: its answer, its changes and its messages. Samples of a request
+followed by a second one are taken when a trial first needs them.
+
+Only what is the same in all samples is compared. What the idle application changes, such as a heartbeat, is not.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import ExitStack, asynccontextmanager, closing
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import NamedTuple
+
+import trio
+
+from chaosctl.analysis.history.changes import Measure
+from chaosctl.analysis.history.effects import Trace
+from chaosctl.faults.network.labelled import LabelledMessage, common_label
+from chaosctl.runner.application.application import Application
+from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.trials.client import CLIENTS_NAME, QUIET_NS, MessageKind, TrialClient
+from chaosctl.runner.trials.walk import Diverged, Sample, Scenario, Target, Walk, Way
+from chaosctl.support.errors import RunError
+from chaosctl.support.units import NS_PER_MS
+
+SAMPLE_COUNT = 3
+
+MAX_OUTCOME_ATTEMPTS = 30
+"""How many requests are sent at most to get a certain outcome.
+
+If one request in five has that outcome, 30 requests find it with a probability of 99.9 %.
+"""
+
+IDLE_NS = 2200 * NS_PER_MS
+"""How long the idle application is watched: two rounds of a poll that runs once a second."""
+
+MAX_IDLE_WATCHES = 4
+
+MIN_PATIENCE_NS = 500 * NS_PER_MS
+
+AFTERMATH_NS = 200 * NS_PER_MS
+"""Messages such as an ack follow the last write of a worker within this time."""
+
+PAUSE_FACTOR = 1.5
+"""A silence counts as the end of the work if it is this much longer than any that was seen during work."""
+
+
+class Setting(NamedTuple):
+    """New copies of a scenario, each with the requests of the target's step, of which nothing has been sent."""
+
+    walks: list[tuple[Walk, list[Request]]]
+    requests: list[Request]
+    """The target, and the second request if there is one."""
+
+    async def finish(self) -> list[str] | None:
+        """Let the scenarios go on. Return the last output of one that fails by itself, or None."""
+        for walk, requests in self.walks:
+            try:
+                has_passed = await walk.finish(requests)
+            except Diverged:
+                has_passed = False
+            if not has_passed and walk.copy and not walk.has_met_error and not walk.copy.has_given_up:
+                return walk.copy.last_output()
+        return None
+
+
+@dataclass
+class Sampler:
+    """Takes the samples. Scenarios serve their ports in `nursery`."""
+
+    application: Application
+    watcher: Watcher
+    client: TrialClient
+    nursery: trio.Nursery
+    scenarios: list[Scenario] = field(default_factory=list)
+    background_measures: set[Measure] = field(default_factory=set)
+    patience_ns: int = MIN_PATIENCE_NS
+    """The silence after which work in the background is over. It is longer than the interval of any poll."""
+
+    def __post_init__(self) -> None:
+        self._clock = self.client.clock
+        experiment = self.application.experiment
+        self.scenarios = [Scenario(operation) for operation in experiment.system.operations()]
+        if experiment.workload.scenario:
+            self.scenarios.append(Scenario(None))
+
+    def targets(self) -> list[Target]:
+        """Return the requests that trials can test. Of many that come together, only two race."""
+        steps = [step for scenario in self.scenarios for step in scenario.steps]
+        return [target for step in steps for target in step if len(step) == 1 or target.partner]
+
+    def start_walk(self, scenario: Scenario) -> Walk:
+        workload = self.application.experiment.workload
+        return Walk(scenario, workload, self.client, self.nursery, hang_ns=self.application.timeout_ns)
+
+    @asynccontextmanager
+    async def setting(self, target: Target, way: Way, *, work_timeout_ns: int = 0) -> AsyncIterator[Setting]:
+        """Bring new copies up to a target, and end them afterwards. Raises Diverged."""
+        with ExitStack() as stack:
+            walks = []
+            for _ in range(2 if way == "two-users" else 1):
+                walk = stack.enter_context(closing(self.start_walk(target.scenario)))
+                walks.append((walk, await walk.go_to(target, work_timeout_ns=work_timeout_ns)))
+            requests = [step[target.position] for _, step in walks]
+            if way == "twice":
+                requests *= 2
+            elif way == "together" and target.partner:
+                requests.append(walks[0][1][target.partner.position])
+            yield Setting(walks, requests)
+
+    # The warm-up.
+
+    async def warm_up(self) -> None:
+        """Learn the steps of each scenario, and take their samples. Raises RunError if a scenario is not usable."""
+        since_ns = self._clock.now_ns()
+        for scenario in self.scenarios:
+            await self._run_whole(scenario, is_first=True)
+        await self._watch_idle(since_ns)
+        await self.watcher.learn_backlog()
+        for _ in range(SAMPLE_COUNT):
+            for scenario in self.scenarios:
+                await self._run_whole(scenario, is_first=False)
+        await self.watcher.learn_backlog()
+
+        for scenario in self.scenarios:
+            label_counts: Counter[str] = Counter()
+            for target in scenario.targets():
+                label_counts[target.label] += 1
+                number = label_counts[target.label]
+                target.name = target.label if number == 1 else f"{target.label} #{number}"
+            for step in scenario.steps:
+                _choose_racers(step)
+
+    async def _run_whole(self, scenario: Scenario, *, is_first: bool) -> None:
+        """Run a scenario to its end. The first run finds its steps, and the others take samples."""
+        steps: list[list[Target]] = []
+        with closing(self.start_walk(scenario)) as walk:
+            try:
+                while requests := await walk.next_step():
+                    found = [
+                        Target(scenario, each.name, len(steps), at, each.is_idempotent)
+                        for at, each in enumerate(requests)
+                    ]
+                    steps.append(found)
+                    known = scenario.steps[len(steps) - 1] if len(steps) <= len(scenario.steps) else []
+                    for position, request in enumerate(requests):
+                        if is_first or not _has_same_labels(known, found):
+                            await walk.pass_on(request, None)
+                        else:
+                            await self._sample_in_passing(known[position], request)
+            except Diverged as error:
+                raise _unusable(walk, f"hangs: {error}", "It must send its requests to $BASE_URL, and end") from None
+            _require_usable(walk, steps, scenario.steps, is_first=is_first)
+        if is_first:
+            scenario.steps = steps
+
+    async def _sample_in_passing(self, target: Target, request: Request) -> None:
+        since_ns = self._clock.now_ns()
+        sample = await self._send_in_turn(target, [request], is_usual=True)
+        target.usual.append(sample)
+        self._learn_labels(target.usual)
+        activity = [message for message in sample.messages if not self.client.is_background(message)]
+        self.client.raise_wait_limit(max((message.time_ns for message in activity), default=since_ns) - since_ns)
+
+        commits = [self._commits_in(each) for each in target.usual]
+        target.commits = [kind for kind in commits[0] if all(kind in others for others in commits)]
+        # One sample may have met something that the application does now and then.
+        target.is_async = 2 * sum(map(self._works_in_background, target.usual)) > len(target.usual)
+
+    async def _watch_idle(self, work_since_ns: int) -> None:
+        """Wait until the work of the first runs has ended, and learn what the application does by itself."""
+        services = self.client.system.services.values()
+        has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
+        idle_ns = max(IDLE_NS, self.application.settle_ns if has_worker else 0)  # A task may be silent for that long.
+        await self._clock.sleep(MIN_PATIENCE_NS)
+        earlier_measures: set[Measure] | None = None
+        for _ in range(MAX_IDLE_WATCHES):
+            await self.watcher.begin()
+            since_ns = self._clock.now_ns()
+            await self._clock.sleep(idle_ns)
+            measures = set(await self.watcher.read())
+            idle_messages = self.client.messages_since(since_ns)
+            has_work = any(message.ids and message.commits for message in idle_messages)
+            if (not measures and not has_work) or measures == earlier_measures:
+                break
+            earlier_measures = measures
+        if self.watcher.error:
+            raise RunError(self.watcher.error)
+
+        self.background_measures = measures
+        self.client.background_kinds = set(map(self.client.kind_of, idle_messages))
+        polls: defaultdict[MessageKind, list[LabelledMessage]] = defaultdict(list)
+        for message in idle_messages:
+            polls[self.client.kind_of(message)].append(message)
+        poll_pauses = [min(_longest_pause_ns(each) or IDLE_NS, IDLE_NS) for each in polls.values()]
+        work = [message for message in self.client.activity_since(work_since_ns) if message.connection]
+        answered_ns = max(
+            message.time_ns for message in self.client.activity_since(work_since_ns) if not message.connection
+        )
+        late_work = [message.time_ns for message in work if message.time_ns > answered_ns]
+        work_pause = max((end - start for start, end in pairwise([answered_ns, *late_work])), default=0)
+        self.patience_ns = max(MIN_PATIENCE_NS, round(PAUSE_FACTOR * max([work_pause, *poll_pauses])))
+
+    def _learn_labels(self, samples: Sequence[Sample]) -> None:
+        """Find the labels that have another word in each request, such as a key that is named after a random slug."""
+        first, last = (
+            {self.client.kind_of(message) for message in sample.messages} for sample in (samples[0], samples[-1])
+        )
+        for old in sorted(first - last - self.client.background_kinds):
+            for new in sorted(last - first - self.client.background_kinds):
+                pattern = common_label(old.label, new.label) if old[:2] == new[:2] else None
+                if pattern and pattern not in self.client.label_patterns:
+                    self.client.label_patterns.append(pattern)
+
+    def _commits_in(self, sample: Sample) -> list[MessageKind]:
+        commits = [message for message in sample.messages if message.commits and not self.client.is_background(message)]
+        return list(dict.fromkeys(map(self.client.kind_of, commits)))
+
+    def _works_in_background(self, sample: Sample) -> bool:
+        """Return whether a sample has a commit after its answer, or involves a program that nobody has called."""
+        activity = [message for message in sample.messages if not self.client.is_background(message)]
+        if any(message.commits and message.time_ns > sample.answers[0].row.time for message in activity):
+            return True
+        kinds = [(self.client.kind_of(message), message.is_answer) for message in activity]
+        involved = {service for kind, _ in kinds for service in kind[:2] if not self.client.is_server(service)}
+        called = {kind.dest for kind, is_answer in kinds if not is_answer and not self.client.is_server(kind.source)}
+        return bool(involved - called - {CLIENTS_NAME})
+
+    # Samples on demand.
+
+    async def require(self, target: Target, way: Way) -> list[Sample]:
+        """Return the samples of a way, and take those that are missing. Raises Diverged."""
+        samples = target.samples.setdefault(way, [])
+        while len(samples) < (SAMPLE_COUNT if way == "once" else 1):
+            await self.take(target, way)
+        return samples
+
+    async def take(self, target: Target, way: Way) -> Sample:
+        """Take one more sample. Raises Diverged."""
+        for _ in range(SAMPLE_COUNT):  # An error may come from a dead connection that an earlier fault left in a pool.
+            async with self.setting(target, way) as setting:
+                sample = await self._send_in_turn(target, setting.requests, is_usual=False)
+            if not any(answer.is_error for answer in sample.answers):
+                break
+        target.samples.setdefault(way, []).append(sample)
+        return sample
+
+    async def passes_scenario(self, target: Target, way: Way) -> bool:
+        """Return whether the scenario passes if its requests come in this way, one after the other."""
+        async with self.setting(target, way) as setting:
+            await self._send_in_turn(target, setting.requests, is_usual=False)
+            return await setting.finish() is None
+
+    async def sample_outcomes(self, target: Target) -> dict[str, list[Sample]]:
+        """Return samples by outcome, if an operation has several. A rare outcome gets fewer than `SAMPLE_COUNT`."""
+        by_outcome: dict[str, list[Sample]] = {outcome: [] for outcome in self.alternative_outcomes(target)}
+        for _ in range(MAX_OUTCOME_ATTEMPTS):
+            if all(len(samples) >= SAMPLE_COUNT for samples in by_outcome.values()):
+                break
+            sample = await self.take(target, "once")
+            if sample.outcome:
+                by_outcome[sample.outcome].append(sample)
+        return by_outcome
+
+    async def _send_in_turn(self, target: Target, requests: list[Request], *, is_usual: bool) -> Sample:
+        """Send requests one after the other, to one replica after the other, and wait for the work of each."""
+        await self.client.wait_for_quiet()
+        known_ids = await self.known_ids()
+        await self.watcher.begin()
+        since_ns = self._clock.now_ns()
+        answers = []
+        for replica, request in enumerate(requests):
+            sent_ns = self._clock.now_ns()
+            answers.append(await self.client.send(request, replica))
+            request.respond(answers[-1].response)
+            is_known = is_usual and len(target.usual) > 1
+            if is_known:
+                await self._clock.wait_while(
+                    lambda: bool(self.client.missing_since(sent_ns, target.commits)),  # noqa: B023 - used at once.
+                    timeout_ns=self.client.wait_limit_ns,
+                )
+                await self.client.wait_for_quiet(self.quiet_ns(target))
+            else:
+                is_patient = is_usual or target.is_async or (target.partner and target.partner.is_async)
+                await self.client.wait_for_quiet(self.patience_ns if is_patient else QUIET_NS)
+            await self._wait_for_declared_work(known_ids)
+
+        changes = await self.watcher.read()
+        traces = self.new_traces(known_ids)
+        if requests[-1] is requests[0] and len(requests) > 1:  # Its effects may rightly have happened twice.
+            self.application.judged_ids.update(trace.id for trace in traces)
+        outcome = traces[0].outcome if traces else None
+        return Sample(answers, changes, self.client.messages_since(since_ns), outcome)
+
+    async def _wait_for_declared_work(self, known_ids: set[str]) -> None:
+        """Wait until new IDs have their effects, and the queries of `[expect.pending]` count nothing new."""
+        deadline_ns = self._clock.now_ns() + self.application.timeout_ns
+        while self._clock.now_ns() < deadline_ns:
+            await self.application.refresh()
+            is_pending = self.application.experiment.expect.pending and await self.watcher.backlog({}, ())
+            if not is_pending and not any(trace.is_incomplete for trace in self.new_traces(known_ids)):
+                return
+            await self._clock.sleep(AFTERMATH_NS)
+
+    # What the samples show.
+
+    async def known_ids(self) -> set[str]:
+        await self.application.refresh()
+        return {trace.id for trace in self.application.traces}
+
+    def new_traces(self, known_ids: set[str]) -> list[Trace]:
+        """Return the traces of the other IDs, as of the last reading of the effects."""
+        return [trace for trace in self.application.traces if trace.id not in known_ids]
+
+    def alternative_outcomes(self, target: Target) -> list[str]:
+        """Return the outcomes of an operation, if it has several. Only its effects are compared then."""
+        contract = self.application.contracts.get(target.scenario.operation or "")
+        return list(contract.outcomes) if contract and len(contract.outcomes) > 1 else []
+
+    def quiet_ns(self, target: Target) -> int:
+        """Return the silence after which the work of a target is over, once all its usual writes have happened."""
+        if not target.is_async:
+            return QUIET_NS
+        activities = (
+            [each for each in sample.messages if not self.client.is_background(each)] for sample in target.usual
+        )
+        return max(AFTERMATH_NS, round(PAUSE_FACTOR * max(map(_longest_pause_ns, activities))))
+
+    def measures(self, target: Target) -> tuple[set[Measure], set[Measure]]:
+        """Return what a target and its partner change: the measures that are compared, and the others."""
+        if self.alternative_outcomes(target):
+            return set(), set()
+        seen: set[Measure] = set()
+        unstable = self.background_measures | target.unstable
+        for samples in (*target.samples.values(), *(target.partner.samples.values() if target.partner else ())):
+            for sample in samples:
+                seen.update(sample.changes)
+                first = samples[0].changes
+                unstable |= {each for each in {*first, *sample.changes} if first.get(each) != sample.changes.get(each)}
+        return seen - unstable, seen & unstable
+
+
+def _longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
+    return max((later.time_ns - earlier.time_ns for earlier, later in pairwise(messages)), default=0)
+
+
+def _choose_racers(step: list[Target]) -> None:
+    """Choose the two requests of a step that race: the last that succeeds and the first that does not, if any."""
+    successes = [target.usual[-1].answers[0].is_success for target in step]
+    position = max(0, successes.index(False) - 1) if False in successes else 0
+    first = step[position]
+    first.samples["once"] = list(first.usual)
+    if len(step) > 1:
+        first.partner = second = step[position + 1]
+        second.partner = first
+        first.is_async = second.is_async = first.is_async or second.is_async
+
+
+def _has_same_labels(known: list[Target], found: list[Target]) -> bool:
+    """Return whether two runs have the same step. Words that differ between them become `*` in the known labels."""
+    labels = [common_label(old.label, new.label) for old, new in zip(known, found, strict=False)]
+    if len(known) != len(found) or None in labels:
+        return False
+    for target, label in zip(known, labels, strict=True):
+        target.label = label or target.label
+    return True
+
+
+def _require_usable(walk: Walk, steps: list[list[Target]], known_steps: list[list[Target]], *, is_first: bool) -> None:
+    """Raise RunError unless a scenario that has ended has passed, and has sent the same steps as before."""
+    if walk.copy is None:
+        return
+    if status := walk.copy.exit_status:
+        if is_first:
+            raise _unusable(
+                walk, f"fails without any fault, with status {status}", "It must send to $BASE_URL, and pass"
+            )
+        advice = "Name all that it creates after $CHAOSCTL_ID, and create shared data in `setup`"
+        raise _unusable(walk, f"passes once, but fails with status {status} when it runs again", advice)
+    if not steps:
+        advice = "It must send POST, PUT, PATCH or DELETE to $BASE_URL, which is {url} in its arguments"
+        raise _unusable(walk, "sends no request that writes", advice)
+    if not is_first and (len(steps) != len(known_steps) or not all(map(_has_same_labels, known_steps, steps))):
+        advice = "Only GET requests may vary. Create shared data in `setup`"
+        raise _unusable(walk, "sends other requests when it runs again", advice)
+
+
+def _unusable(walk: Walk, problem: str, advice: str) -> RunError:
+    output = walk.copy.last_output() if walk.copy else []
+    quoted = "".join(f"\n  {line}" for line in output)
+    return RunError(f"workload.scenario {problem}. {advice}." + (f" Its output ends with:{quoted}" if output else ""))

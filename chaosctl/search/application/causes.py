@@ -1,0 +1,80 @@
+"""Groups the trials that went wrong by their likely cause, so that one bug is one finding.
+
+A *cause* has a name, which is also its key in `[expect.accept]`. The subjects that are wrong follow the colon:
+
+    POST /pay, race: revenue.total                  whichever race, held wherever
+    POST /pay, doubled: payments                    any fault can make a message come twice; the receiver is to blame
+    POST /pay, half done: payments, receipts        the request is not atomic, wherever it was stopped
+    POST /pay, lost before RPUSH jobs: receipts     an acknowledged request can lose work in several places
+    lost in a crash of broker: receipts             the server is to blame, whatever the request
+
+Trials with the same name before the colon are one finding if their subjects overlap.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple, get_args
+
+from chaosctl.analysis.history.trials import Symptom, SymptomKind
+from chaosctl.search.application.candidates import Candidate
+
+
+class Cause(NamedTuple):
+    """What the trials of one bug probably share."""
+
+    name: str
+    subjects: frozenset[str]
+
+    def __str__(self) -> str:
+        return f"{self.name}: {', '.join(sorted(self.subjects))}" if self.subjects else self.name
+
+    def accepted_as(self, accept: Mapping[str, str]) -> str | None:
+        """Return the key that accepts this cause. It must name all subjects, so that it hides no new damage."""
+        for key in accept:
+            name, colon, subjects = key.rpartition(": ")
+            if key == str(self) or (colon and name == self.name and self.subjects <= set(subjects.split(", "))):
+                return key
+        return None
+
+
+class Suspect(NamedTuple):
+    """A trial that went wrong."""
+
+    candidate: Candidate
+    symptom: Symptom
+    position: int
+    """Its place among the trials of its run."""
+    cause: Cause
+
+    @property
+    def rank(self) -> tuple[bool, int, int]:
+        """Sorts the worst first."""
+        return bool(self.symptom.doubt), get_args(SymptomKind).index(self.symptom.kind), -len(self.symptom.subjects)
+
+
+def cause_of(candidate: Candidate, symptom: Symptom, servers: Collection[str]) -> Cause:
+    """Return the cause of a symptom. `servers` are the services that are not the user's programs."""
+    request, _, _number = candidate.request.partition(" #")
+    if symptom.kind in ("wiped", "lost") and candidate.crash_target in servers:
+        name = f"lost in a crash of {candidate.crash_target}"
+    elif symptom.kind in ("wiped", "stuck"):
+        link = f" between {candidate.site.caller} and {candidate.site.callee}" if candidate.site else ""
+        name = f"{symptom.kind} after {candidate.action}" + ("" if candidate.crash_target else link)
+    elif symptom.stopped_before:
+        name = f"{request}, lost before {symptom.stopped_before}"
+    else:
+        name = f"{request}, {symptom.kind}"
+    return Cause(name, frozenset(symptom.subjects))
+
+
+def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
+    """Return the suspects by cause. The worst group comes first, and in each group the worst suspect."""
+    groups: dict[Cause, list[Suspect]] = {}
+    for suspect in suspects:
+        name, subjects = suspect.cause
+        members = [suspect]
+        for other in list(groups):
+            if other.name == name and (other.subjects & subjects or other.subjects == subjects):
+                subjects |= other.subjects
+                members = groups.pop(other) + members
+        groups[Cause(name, subjects)] = sorted(members, key=lambda member: member.rank)
+    return dict(sorted(groups.items(), key=lambda item: item[1][0].rank))

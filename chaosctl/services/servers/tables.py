@@ -1,0 +1,236 @@
+"""Reads the rows of a SQL database that have changed since the last reading, without changing the database.
+
+A search reads all tables several times per trial, and they may be large. So the server sorts the rows of each table
+into *parts*, and computes a fingerprint of each part. Only the rows of the parts with a new fingerprint are fetched.
+
+The runner keeps the rows, because a crash of the server also ends its adapter. A new adapter reads everything again.
+
+A *cell* is a value as the comparison needs it: NULL, a number, or a word such as "paid". Any other value, such as a
+name or a token, is replaced by a digest. So little of the data can reach a report.
+"""
+
+import re
+import zlib
+from collections import defaultdict
+from dataclasses import dataclass, field
+from datetime import date, time, timedelta
+from decimal import Decimal
+from typing import Any, NamedTuple, Protocol
+from uuid import uuid4
+
+import msgspec
+
+PART_COUNT = 512
+
+MAX_ROWS = 1_000_000
+"""A table with more rows is left out. Each reading scans it, and the runner would keep all of it in memory."""
+
+MAX_TRANSACTION = timedelta(seconds=30)
+
+DIGEST_MARK = "#"
+TIME = f"{DIGEST_MARK}time"
+"""The cell of every date and time. Whether a time changes depends on the moment, so only its presence counts."""
+
+_WORD = re.compile(r"[A-Za-z][A-Za-z_ -]{0,23}")
+
+Cell = float | str | None
+Row = list[Cell]
+
+
+class TableRows(msgspec.Struct):
+    """The parts of one table that have changed. A part without rows has lost all of them."""
+
+    columns: list[str]
+    parts: dict[int, list[tuple[str, Row]]]
+    """Each row with its primary key. Without one, the key is the whole row."""
+
+
+class TablesReading(msgspec.Struct):
+    """The answer to a `TablesQuery`."""
+
+    token: str
+    """Names this reading in the next query."""
+    is_whole: bool
+    """Whether it has all rows, and not only the parts that have changed."""
+    tables: dict[str, TableRows]
+    too_large: list[str]
+
+
+class _Table(NamedTuple):
+    """A table, with quoted names for SQL."""
+
+    name: str
+    source: str
+    columns: list[str]
+    key: list[int]
+    """The positions of the columns of its primary key."""
+
+
+class Dialect(Protocol):
+    """The SQL in which PostgreSQL and MariaDB differ."""
+
+    begin: str
+    columns: str
+    """Lists the name of each table, its quoted name, each column, and whether that is in the primary key."""
+
+    def part(self, table: _Table) -> str:
+        """Return the expression for the number of a row's part."""
+
+    def version(self, table: _Table) -> str:
+        """Return an expression for a number that changes with the row."""
+
+    def touched(self, cursor: Any, mark: Any) -> tuple[set[str] | None, Any]:
+        """Return the tables that may have changed since `mark`, or None for all. Also return the next mark."""
+
+
+class PostgreSqlDialect:
+    """An update writes a new version of the row, which has another place (`ctid`) or another transaction (`xmin`)."""
+
+    begin = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
+    columns = """
+        SELECT CASE WHEN pg_table_is_visible(c.oid) THEN relname::text ELSE nspname || '.' || relname END,
+            c.oid::regclass::text, attname::text, coalesce(attnum = ANY(indkey), false)
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_attribute ON attrelid = c.oid
+            LEFT JOIN pg_index ON indrelid = c.oid AND indisprimary
+        WHERE relkind IN ('r', 'p') AND NOT relispartition AND attnum > 0 AND NOT attisdropped
+            AND nspname !~ '^(pg_|information_schema$)'
+            AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+        ORDER BY c.oid, attnum"""
+
+    def part(self, table: _Table) -> str:  # noqa: ARG002 - the same for all.
+        return f"hashtid(ctid) & {PART_COUNT - 1}"
+
+    def version(self, table: _Table) -> str:  # noqa: ARG002
+        # `age` counts from the present, so the difference of two is constant. Casting `xmin` would be much slower.
+        return "hashtid(ctid)::bigint + hashint4(age(xmin) - (SELECT age('3'::xid)))"
+
+    def touched(self, cursor: Any, mark: Any) -> tuple[set[str] | None, Any]:
+        """Return no table if no transaction has ended since."""
+        cursor.execute("SELECT txid_current_snapshot()::text")
+        (snapshot,) = cursor.fetchone()
+        return (set() if snapshot == mark else None), snapshot
+
+
+class MariaDbDialect:
+    """Rows have no version, so the fingerprint is a checksum of all their values."""
+
+    begin = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
+    columns = """
+        SELECT table_name, CONCAT('`', REPLACE(table_name, '`', '``'), '`'), column_name, column_key = 'PRI'
+        FROM information_schema.columns
+        WHERE table_schema = DATABASE() AND table_name IN (
+            SELECT table_name FROM information_schema.tables
+            WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE')
+        ORDER BY table_name, ordinal_position"""
+
+    def part(self, table: _Table) -> str:
+        key = [table.columns[position] for position in table.key]
+        return f"{self._checksum(key or table.columns)} & {PART_COUNT - 1}"
+
+    def version(self, table: _Table) -> str:
+        return self._checksum(table.columns)
+
+    def touched(self, cursor: Any, mark: Any) -> tuple[set[str] | None, Any]:
+        """Ask when each table was last written. That time may be the start of the transaction, and not its end."""
+        cursor.execute("/*!80003 SET SESSION information_schema_stats_expiry = 0 */ ")  # MySQL would cache the times.
+        cursor.execute(
+            "SELECT table_name, update_time, NOW() FROM information_schema.tables WHERE table_schema = DATABASE()"
+        )
+        rows = cursor.fetchall()
+        if mark is None or not rows:
+            return None, rows[0][2] if rows else None
+        return {name for name, written, _ in rows if written and written >= mark - MAX_TRANSACTION}, rows[0][2]
+
+    def _checksum(self, columns: list[str]) -> str:
+        names = ("`{}`".format(column.replace("`", "``")) for column in columns)
+        return "CRC32(CONCAT_WS(',', {}))".format(", ".join(f"IFNULL(CAST({name} AS BINARY), 0xFF)" for name in names))
+
+
+@dataclass
+class TableReader:
+    """Reads one database, through any connection of Python's DB-API."""
+
+    dialect: Dialect
+    _token: str = ""
+    _mark: Any = None
+    _tables: list[_Table] = field(default_factory=list)
+    _fingerprints: dict[str, dict[int, object]] = field(default_factory=dict)
+    _too_large: list[str] = field(default_factory=list)
+
+    def read(self, connection: Any, after: str) -> TablesReading:
+        """Return what has changed since the reading with the token `after`, or everything if that was not the last."""
+        is_whole = not after or after != self._token
+        self._token = ""  # If this reading fails halfway, the next one is whole.
+        with connection.cursor() as cursor:
+            cursor.execute(self.dialect.begin)
+            if is_whole:
+                self._tables, self._fingerprints, self._mark = self._list_tables(cursor), {}, None
+            touched, self._mark = self.dialect.touched(cursor, self._mark)
+            tables = [table for table in self._tables if touched is None or table.name in touched]
+            changed = {}
+            for table, parts in self._changed_parts(cursor, tables):
+                changed[table.name] = self._fetch(cursor, table, parts)
+        connection.commit()
+        self._token = uuid4().hex
+        return TablesReading(self._token, is_whole, changed, self._too_large)
+
+    def _list_tables(self, cursor: Any) -> list[_Table]:
+        tables: dict[str, _Table] = {}
+        cursor.execute(self.dialect.columns)
+        for name, source, column, is_key in cursor.fetchall():
+            table = tables.setdefault(name, _Table(name, source, [], []))
+            if is_key:
+                table.key.append(len(table.columns))
+            table.columns.append(column)
+        return list(tables.values())
+
+    def _changed_parts(self, cursor: Any, tables: list[_Table]) -> list[tuple[_Table, set[int]]]:
+        """Update the fingerprints of these tables, and return the parts whose fingerprint is new."""
+        if not tables:
+            return []
+        selects = (
+            f"SELECT {number}, {self.dialect.part(table)}, count(*), sum({self.dialect.version(table)}) "  # noqa: S608 - quoted names.
+            f"FROM {table.source} GROUP BY 2"
+            for number, table in enumerate(tables)
+        )
+        cursor.execute(" UNION ALL ".join(selects))
+        fingerprints: defaultdict[int, dict[int, Any]] = defaultdict(dict)
+        for number, part, *fingerprint in cursor.fetchall():
+            fingerprints[number][part] = fingerprint
+
+        changed = []
+        for number, table in enumerate(tables):
+            old, new = self._fingerprints.get(table.name), fingerprints[number]
+            self._fingerprints[table.name] = new
+            if old is None and sum(count for count, _ in new.values()) > MAX_ROWS:
+                self._tables.remove(table)
+                self._too_large.append(table.name)
+            elif old != new:
+                old = old or {}
+                changed.append((table, {part for part in old.keys() | new.keys() if old.get(part) != new.get(part)}))
+        return changed
+
+    def _fetch(self, cursor: Any, table: _Table, parts: set[int]) -> TableRows:
+        rows = TableRows(table.columns, {part: [] for part in parts})
+        if parts:
+            part = self.dialect.part(table)
+            numbers = ", ".join(map(str, parts))
+            cursor.execute(f"SELECT {part}, t.* FROM {table.source} t WHERE ({part}) IN ({numbers})")  # noqa: S608 - as above.
+            for number, *values in cursor.fetchall():
+                key = [values[position] for position in table.key] or values
+                rows.parts[number].append((repr(key), [_cell(value) for value in values]))
+        return rows
+
+
+def _cell(value: object) -> Cell:
+    if value is None:
+        return None
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, int | float | Decimal) and abs(float(value)) < 2**53:  # That excludes NaN too.
+        return float(value)
+    if isinstance(value, date | time):
+        return TIME
+    if isinstance(value, str) and _WORD.fullmatch(value):
+        return value
+    return f"{DIGEST_MARK}{zlib.crc32(repr(value).encode(errors='replace')):x}"
