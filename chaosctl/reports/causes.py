@@ -14,16 +14,18 @@ read the data once more. These are the final reads.
 """
 
 import json
-import math
 import re
 from collections.abc import Iterator
 
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.event_types.runner import Exited
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.findings import CheckResult, VerdictDocument
 from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.experiment.model import POWER_CUT
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.reports.formatting import format_rounded
 from chaosctl.reports.summary import overall_value
@@ -56,7 +58,7 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
 
     failed_checks = {name for name, check in verdict.checks.items() if check.result == "fail"}
     if not run.recording.info.sees_messages and not effects and not verdict.as_expected:
-        yield from _weaker_promises(run, verdict, failed_checks)
+        yield from _weaker_promise(run)
         yield from _undeclared_lease(run, failed_checks)
     yield from _broadcast_storm_hint(run)
 
@@ -97,60 +99,42 @@ def _stderr_of_suspects(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
             yield f"{node} wrote to stderr: {line}"
 
 
-def _weaker_promises(run: StoredRun, verdict: VerdictDocument, failed_checks: set[str]) -> Iterator[str]:
-    """Suggest each `promise` in `[expect]` that would allow what the failed checks rejected.
+def _weaker_promise(run: StoredRun) -> Iterator[str]:
+    """Suggest the `promise` in `[expect]` that would allow what the first failed check rejected.
 
     A service that fails may simply guarantee less than chaosctl assumes. With a promise such as "eventual", the user
     declares that weaker guarantee, and chaosctl checks it instead.
     """
     info = run.recording.info
-    sufficient = set(_promises_that_allow(failed_checks, _disk_modes_of_crashes(run, verdict)))
-    for name in promises_for(info.workload):
-        if name in sufficient and name not in info.promises:
-            value = [*info.promises, name] if info.promises else name
-            yield f"If {PROMISES[name].allows}, write promise = {json.dumps(value)} in [expect]."
+    failures = run.verdict.checks.items() if run.verdict else ()
+    fitting = (_fitting_promise(run.recording, name, check) for name, check in failures if check.result == "fail")
+    name = next(filter(None, fitting), None)
+    if name in promises_for(info.workload) and name not in info.promises:
+        value = [*info.promises, name] if info.promises else name
+        yield f"If {PROMISES[name].allows}, write promise = {json.dumps(value)} in [expect]."
 
 
-def _promises_that_allow(failed_checks: set[str], disk_modes: set[str | None]) -> Iterator[str]:
-    """Yield the promises under which the failed checks might pass. `disk_modes` is empty without a crash."""
-    if failed_checks & {"linearizable", "cache-reads", "counter-current"}:
-        yield "eventual"
-    if failed_checks & {"linearizable", "eventual-reads"}:
-        yield "cache"
-    if "single-delivery" in failed_checks:
-        yield "at-least-once"
+def _fitting_promise(recording: Recording, name: str, check: CheckResult) -> str:
+    """Return the narrowest promise under which a failed check might pass, or "" if there is none."""
+    if name == "single-delivery":
+        return "at-least-once"
+    blamed = {occurrence for evidence in check.evidence for occurrence in evidence.faults}
+    crashes = [row for row in recording.faults if row.occurrence in blamed and row.kind == "crash"]
+    visibility = visibility_of(recording)
+    is_about_reads = name in ("linearizable", "cache-reads", "counter-current")
+    if crashes and (visibility.lost or not is_about_reads):
+        return "no-fsync" if crashes[0].details.get("disk") == POWER_CUT else "no-durability"
 
-    # These two checks are about whether and how the service answers. Data that a crash lost explains neither.
-    failed_on_data = failed_checks - {"progress", "answers"}
-    if disk_modes and failed_on_data:
-        yield "no-durability"
-        if "lose-unsynced" in disk_modes:
-            yield "no-fsync"
+    stale_reads = [read for read in visibility.reads if read.missed and is_about_reads]
+    if name == "linearizable" and visibility.lost and not any(read.values for read in stale_reads):
+        return "cache"
+    return "eventual" if stale_reads else ""
 
 
 def _undeclared_lease(run: StoredRun, failed_checks: set[str]) -> Iterator[str]:
     """Point out that a lock which expires seems to have two holders, unless the check knows its lease."""
     if "mutual-exclusion" in failed_checks and not run.recording.info.workload_options.get("lease"):
         yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
-
-
-def _disk_modes_of_crashes(run: StoredRun, verdict: VerdictDocument) -> set[str | None]:
-    """Return the `disk` setting, such as "lose-unsynced", of each crash up to the last violation.
-
-    A stepwise run applies one fault at a time and waits for the system to recover. Only there can we blame a crash for
-    a violation. In other runs faults may overlap, so the set is empty. A crash without the setting adds None.
-    """
-    if not run.recording.info.is_stepwise:
-        return set()
-
-    violations_ns = []
-    for check in verdict.checks.values():
-        if check.result == "fail":
-            violations_ns += [evidence.time_ns for evidence in check.evidence if evidence.time_ns]
-    last_violation_ns = max(violations_ns, default=math.inf)
-
-    crashes = [fault for fault in run.recording.faults if fault.kind == "crash"]
-    return {crash.details.get("disk") for crash in crashes if crash.time <= last_violation_ns}
 
 
 def _why_final_reads_were_stale(run: StoredRun) -> Iterator[str]:

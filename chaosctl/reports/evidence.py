@@ -81,7 +81,7 @@ def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
     rows = [("expected", _expectation_text(name, check))] if has_failed else []
     rows += zip_longest(["evidence"] if check.evidence else [], _finding_texts(check.evidence), fillvalue="")
     if recording.faults and any(finding.time_ns or finding.faults for finding in check.evidence):
-        faults = flow.faults if flow else scene_of_failure(recording, check).faults
+        faults = flow.faults if flow and not check.evidence[0].faults else scene_of_failure(recording, check).faults
         rows.append(("fault", list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))))
     return Explanation(
         printable(name), check.result, printable(check.why), [row for row in rows if row[1]], command, check

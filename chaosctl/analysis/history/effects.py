@@ -98,6 +98,12 @@ class EffectsRead(RunnerEvent):
     final: FinalReading
 
 
+class EffectsVanished(RunnerEvent):
+    """After a fault, operations lack effects that an earlier reading had listed."""
+
+    ids: list[str]
+
+
 # What became of each request.
 
 

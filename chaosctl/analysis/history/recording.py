@@ -52,6 +52,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """Whether a node may exit on its own. chaosctl then restarts it."""
     server_nodes: tuple[str, ...] = ()
     """The databases and brokers of an application. They are chaosctl's own, and not under test."""
+    shares_database: bool = False
+    """Whether the nodes that serve clients have a database among `server_nodes`."""
     election_messages: tuple[str, ...] = ()
     """Message types that serve only elections."""
     message_captions: dict[str, str] = msgspec.field(default_factory=dict)

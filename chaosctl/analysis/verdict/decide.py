@@ -20,6 +20,7 @@ from chaosctl.analysis.history.files.findings import ThresholdResult, VerdictDoc
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import REMOVE_CHECK_ADVICE, not_applicable
+from chaosctl.analysis.verdict.blame import with_blamed_fault
 from chaosctl.analysis.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_busy_machine, describe_disturbance
@@ -130,6 +131,7 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     # If the check misses something that may still happen, it fails only if the system had enough time.
     result = decide_overdue(result, recording)
     result = replace(result, rank=getattr(check, "rank", Rank.PROTOCOL))
+    result = with_blamed_fault(result, recording)
 
     if must_fail and result.result is Verdict.PASS:
         # A planted bug may show only if events happen in an exact order, and a busy machine can change that order.

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from chaosctl.analysis.history.effects import (
     Contract,
     EffectsRead,
+    EffectsVanished,
     FinalReading,
     Reading,
     RequestAttempt,
@@ -58,6 +59,7 @@ class Application:
     judged_ids: set[str] = field(default_factory=set)
     """The IDs that a trial has judged already. They have no trace from then on."""
     _attempts: list[RequestAttempt] = field(default_factory=list)
+    _finished_ids: set[str] = field(default_factory=set)
     _final: FinalReading | None = None
 
     def __post_init__(self) -> None:
@@ -172,6 +174,7 @@ class Application:
         while True:
             reading = await self.queries.read(with_pending=False)
             traces = self._make_traces(reading)
+            self._record_vanished_effects(traces)
             earlier_traces = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns < since_ns]
             new_traces = [trace for trace in traces if trace.attempt and trace.attempt.sent_ns >= since_ns]
 
@@ -190,6 +193,13 @@ class Application:
             if self.clock.now_ns() >= deadline_ns:
                 return problem
             await self.clock.sleep(READ_INTERVAL_NS)
+
+    def _record_vanished_effects(self, traces: list[Trace]) -> None:
+        """Record the operations that have lost their outcome since the last call, so that the right fault is blamed."""
+        if vanished := [trace.id for trace in traces if trace.is_incomplete and trace.id in self._finished_ids]:
+            self.journal.event(EffectsVanished, ids=vanished)
+        self._finished_ids.difference_update(vanished)
+        self._finished_ids.update(trace.id for trace in traces if trace.outcome is not None)
 
     def _make_traces(self, reading: Reading) -> list[Trace]:
         traces = [] if reading.error else trace_ids(self.contracts, self._attempts, reading)

@@ -5,13 +5,14 @@
 
 import pytest
 
+from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.decide import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
-def parse_store_history(text):
+def parse_store_history(text, **info):
     """Parse `w1 r1 r R1`: a write, a read, a miss, a final read. `@n2` names the node, and `?` means no answer."""
-    run = RecordingBuilder()
+    run = RecordingBuilder(**info)
     for word in text.split():
         operation, _, node = word.partition("@")
         number = int(operation[1]) if operation[1:] else None
@@ -46,6 +47,18 @@ def parse_store_history(text):
 def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, as_cache, as_eventual_store):
     assert judge_check("cache-reads", parse_store_history(text)).result == as_cache
     assert judge_check("eventual-reads", parse_store_history(text)).result == as_eventual_store
+
+
+@pytest.mark.parametrize(("shares_database", "lost"), [(False, 0), (True, 1)])
+def test_the_check_and_the_metric_agree_on_a_lost_write(shares_database, lost):
+    info = {"workload": "key-value", "promises": ("eventual",), "shares_database": shares_database}
+    recording = parse_store_history("w1 w2@n2 R1 R1@n2", **info)
+    assert len(lost_writes(recording).writes) == lost
+    assert judge_check("eventual-reads", recording).result == ("fail" if lost else "pass")
+
+
+def test_a_cache_that_forgets_has_lost_no_write():
+    assert not lost_writes(parse_store_history("w1 r1 R", workload="key-value", promises=("cache",))).writes
 
 
 @pytest.mark.parametrize(

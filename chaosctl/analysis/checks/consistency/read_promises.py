@@ -24,6 +24,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility.registers import eventually_lost, split_key_value
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed, violated
 
@@ -52,7 +53,8 @@ class CacheReads:
 class EventualReads:
     """Reads return only written values. At the end all nodes agree, and no key is lost or has gone back.
 
-    Of writes through different nodes, any may win. For a cache, only the first sentence applies.
+    Of writes through different nodes, any may win, unless the nodes share a database. For a cache, only the first
+    sentence applies.
     """
 
     rank: ClassVar[Rank] = Rank.DATA
@@ -70,7 +72,7 @@ class EventualReads:
             finals = successful_calls(recording, "read", final=True)
             if not finals:
                 return too_few_final_reads(recording, "No final read was answered.")
-            if finding := most_severe(_final_read_violations(finals, writes)):
+            if finding := most_severe(_final_read_violations(recording, finals)):
                 # The nodes may still have been exchanging writes, so this fails only if they had enough time.
                 return overdue_in_final_read(recording, finals[0], recording.info.end_ns, finding)
 
@@ -100,41 +102,21 @@ def _writes_by_key(recording: Recording) -> _Writes:
     return writes
 
 
-def _final_read_violations(finals: list[Call], writes: _Writes) -> Iterator[CheckResult]:
+def _final_read_violations(recording: Recording, finals: list[Call]) -> Iterator[CheckResult]:
     """Yield the final reads that disagree with another node, or that lack a newer acknowledged write."""
     first_reads: dict[Hashable, Call] = {}
     for read in finals:
-        key, value = read.result
+        key, _value = read.result
         first_read = first_reads.setdefault(key, read)
         if first_read.result != read.result:
             yield _report_wrong_read(
                 read, f"{first_read.last.node} returned {value_text(first_read.result[1])} at the end"
             )
-        if objection := _describe_newer_write(writes[key], value):
-            yield _report_wrong_read(read, objection)
-
-
-def _describe_newer_write(writes_by_value: dict[bytes, list[Call]], final_value: object) -> str | None:
-    """Name an acknowledged write that is newer than every write of `final_value`, or return None if there is none.
-
-    If the final read found nothing, no write has that value, and any acknowledged write is newer.
-    """
-    winners = writes_by_value.get(json_key(final_value), [])
-    for value_json, writes in writes_by_value.items():
-        for write in writes:
-            if write.outcome == "ok" and all(_must_replace(write, winner) for winner in reversed(winners)):
-                return f"{write.last.node} had acknowledged the newer value {value_json.decode()}"
-    return None
-
-
-def _must_replace(write: Call, winner: Call) -> bool:
-    """Return whether an acknowledged write is certainly newer than `winner`, whose value a final read returned.
-
-    We know the order only if one node acknowledged the winner and then received the write. Between writes through
-    different nodes, the store may choose.
-    """
-    is_same_node = write.last.node == winner.last.node
-    return winner.outcome == "ok" and is_same_node and write.invoked.index > winner.last.index
+    for stale_read, write in eventually_lost(recording, *split_key_value(recording)):
+        newer_value = write.value.decode() if isinstance(write.value, bytes) else value_text(write.value)
+        yield _report_wrong_read(
+            stale_read.call, f"{write.call.last.node} had acknowledged the newer value {newer_value}"
+        )
 
 
 def _report_wrong_read(read: Call, objection: str) -> CheckResult:

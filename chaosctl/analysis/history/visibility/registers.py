@@ -44,7 +44,21 @@ from chaosctl.analysis.history.visibility.accesses import (
 
 
 def compare_key_value(recording: Recording) -> Visibility:
-    """Compare the reads of a key-value store with its `write` and `cas` operations."""
+    """Compare the reads of a key-value store with its `write` and `cas` operations.
+
+    A write is not lost if the store's promise allows its absence.
+    """
+    writes, reads = split_key_value(recording)
+    visibility = _with_reported_losses(recording, _compare_values(recording, writes, reads))
+    if "cache" in recording.info.promises:
+        visibility.lost = set()
+    elif "eventual" in recording.info.promises:
+        visibility.lost = {write for _read, write in eventually_lost(recording, writes, reads)}
+    return visibility
+
+
+def split_key_value(recording: Recording) -> tuple[list[Write], list[Read]]:
+    """Return the writes and the successful reads of a key-value store."""
     writes = []
     reads = []
     for call in calls_of(recording):
@@ -55,7 +69,30 @@ def compare_key_value(recording: Recording) -> Visibility:
         elif is_key_value_pair(call.result):
             key, answer = call.result
             reads.append(Read(call, str(key), siblings_of(answer)))
-    return _with_reported_losses(recording, _compare_values(recording, writes, reads))
+    return writes, reads
+
+
+def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]) -> Iterator[tuple[Read, Write]]:
+    """Yield each final read with the acknowledged writes that even an eventually consistent store must not miss.
+
+    Those are certainly newer than every write of the value that the read returned. If it found nothing, all are. Of
+    writes through different nodes, the store may let any win, unless the nodes share a database, which has one order.
+    """
+
+    def must_replace(write: Write, winner: Write) -> bool:
+        has_one_order = recording.info.shares_database or write.call.last.node == winner.call.last.node
+        return has_one_order and write.invocation_index > winner.ack_index
+
+    possible_writes: defaultdict[tuple[str, Hashable], list[Write]] = defaultdict(list)  # By key and value.
+    for write in writes:
+        if write.call.outcome != "fail":
+            possible_writes[write.key, write.value].append(write)
+    acknowledged = acknowledged_by_key(writes)
+    for read in (read for read in reads if read.call.invoked.final):
+        winners = [write for value in read.values for write in possible_writes[read.key, hashable(value)]]
+        for write in acknowledged[read.key]:
+            if all(must_replace(write, winner) for winner in reversed(winners)):
+                yield read, write
 
 
 def compare_register_transactions(recording: Recording) -> Visibility:

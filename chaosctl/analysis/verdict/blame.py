@@ -1,0 +1,82 @@
+"""Finds the fault after which the damage appeared that a check has found in a stepwise run.
+
+Such a run applies one fault at a time, and reads the data back after each. So the fault to blame is the last one before
+the first read that was wrong. It need not be the one that followed the write:
+
+    write 7     partition     read 7     crash     read nothing     power cut     final read: nothing
+                                         ^ blamed
+
+If the run does not show when the damage appeared, no fault is blamed.
+"""
+
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.effects import EffectsVanished, final_reading, final_traces
+from chaosctl.analysis.history.event_types.runner import StepEnded
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import vanished_writes
+from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
+from chaosctl.support.errors import BadInput
+
+
+def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
+    """Return a failure of a stepwise run with its fault, in the reason and in the first evidence."""
+    is_about_data = result.result is Verdict.FAIL and result.rank is not Rank.PROGRESS  # `progress` names its fault.
+    if not (is_about_data and result.evidence and events_of(recording, StepEnded)):
+        return result
+    if final_reading(recording) is None:
+        fault = _last_fault_before(_first_wrong_answer_ns(result, recording), recording)
+    else:
+        fault = _fault_of_effects(result, recording)
+    if fault is None:
+        return result
+    first, *others = result.evidence
+    return replace(
+        result,
+        why=f"{result.why} The damage appeared after {fault.row.name}.",
+        evidence=[replace(first, faults=(fault.row.occurrence,)), *others],
+    )
+
+
+def _last_fault_before(time_ns: int | None, recording: Recording) -> FaultPeriod | None:
+    earlier = [fault for fault in Phases.of(recording).faults if time_ns is not None and fault.start_ns <= time_ns]
+    return earlier[-1] if earlier else None
+
+
+def _fault_of_effects(result: CheckResult, recording: Recording) -> FaultPeriod | None:
+    """Return the fault that erased the effects of the first request in the evidence, or else the one that it met."""
+    cited_rows = result.evidence[0].operations
+    cited_ids = {
+        trace.id for trace in final_traces(recording) if trace.attempt and trace.attempt.row.index in cited_rows
+    }
+    for event in events_of(recording, EffectsVanished):
+        if cited_ids.intersection(event.ids):
+            return _last_fault_before(event.time, recording)
+    with suppress(BadInput):  # A damaged log must not hide the verdict.
+        flow = first_request(recording, result) if cited_ids else None
+        if flow and len(flow.faults) == 1:
+            return flow.faults[0]
+    return None
+
+
+def _first_wrong_answer_ns(result: CheckResult, recording: Recording) -> int | None:
+    """Return when a client got the answer that shows the damage. Final reads, after all faults, do not tell."""
+    if result.contradiction is not None:
+        (wrong,) = (call for call in calls_of(recording) if call.invoked.index == result.contradiction.stuck)
+        if not wrong.invoked.final:
+            return wrong.ended_ns
+    else:
+        times_ns = [evidence.time_ns for evidence in result.evidence if evidence.time_ns is not None]
+        if times_ns and result.overdue is None and max(times_ns) < recording.info.end_ns:
+            return max(times_ns)
+
+    visibility = visibility_of(recording)
+    missing_reads = (reads[0] for write, reads in vanished_writes(visibility.reads).items() if write in visibility.lost)
+    return min((read.call.ended_ns for read in missing_reads if not read.call.invoked.final), default=None)
