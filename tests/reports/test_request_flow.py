@@ -106,7 +106,7 @@ def test_a_race_has_a_lifeline_per_request_and_folds_the_reads_that_do_not_matte
     run.fault(120, 121, "delay", details={"race": "twice"})
     run.message(190, "", "", "delivered", id=run.messages[-1].id, faults=[0])
     run.message(150, "api", "db", type="UPDATE stock", connection=2, exchange=1)
-    symptom = {"kind": "race", "title": "", "subjects": ["stock.count"]}
+    symptom = {"kind": "race", "title": "", "subjects": ["stock"]}
     add_trial(run, run.messages, second_messages=[run.messages[-1].id], symptom=symptom)
 
     steps = [row.step for row in diagram_of_request(trial_flow(run.recording, 0)).rows()]

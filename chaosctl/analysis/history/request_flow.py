@@ -46,7 +46,7 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     is_routine: bool
     """Whether it tells a reader nothing: a BEGIN or a plain confirmation that arrived."""
     is_clue: bool
-    """Whether it names a table that a trial has left wrong."""
+    """Whether it names a table that a trial has left wrong, and is the first of its kind."""
 
 
 Step = Hop | FaultPeriod
@@ -209,13 +209,14 @@ def _hops_of(
     second_messages = set(trial.second_messages if trial else ())
     held = [services.get(each.sent.process) for each in messages if each.fault_occurrences and second_messages]
     subjects = trial.symptom.subjects if trial and trial.symptom else []
-    wrong_tables = {subject.partition(".")[0] for subject in subjects}
+    wrong_tables = {re.split(r"[./]", subject)[-1] for subject in subjects}  # A label names no server and no schema.
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}  # By sender, receiver and type of message.
     for message in messages:
         sent = message.sent
         names = dict.fromkeys(held[:1], "second" if sent.id in second_messages else "first")
         sender, receiver = (services.get(node, CLIENT) for node in (sent.process, sent.dest))
         sender, receiver = names.get(sender, sender), names.get(receiver, receiver)
+        is_first = (sender, receiver, sent.type) not in first_exchanges
         first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
         yield Hop(
@@ -229,7 +230,7 @@ def _hops_of(
             fault=next((fault.row for fault in faults if fault.row.occurrence in message.fault_occurrences), None),
             is_repeated=first_exchange != _exchange_of(sent) and follows_fault,
             is_routine=_is_routine(message),
-            is_clue=not wrong_tables.isdisjoint(sent.type.split()),
+            is_clue=is_first and not wrong_tables.isdisjoint(sent.type.split()),
         )
 
 

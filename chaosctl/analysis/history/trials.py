@@ -27,7 +27,7 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     details: list[str] = []
     """More sentences on what was found."""
     subjects: list[str] = []
-    """The tables, columns, stubs and effects that are wrong."""
+    """The tables, stubs and effects that are wrong."""
     stopped_before: str = ""
     """For lost work: the first of the request's usual writes that did not happen."""
     doubt: str = ""

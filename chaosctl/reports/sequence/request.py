@@ -1,5 +1,6 @@
 """The sequence diagram of one request to an application. A service has one lifeline, for all its replicas."""
 
+from collections import Counter
 from functools import partial
 from itertools import groupby
 
@@ -50,12 +51,12 @@ def _foldable_link(step: Hop | FaultPeriod, *, folds_writes: bool) -> tuple[str,
 
 
 def _folded(hops: list[Hop]) -> Arrow:
-    """Return one arrow that names the writes and counts the reads, unless there is room for all."""
-    labels = [hop.label for hop in hops]
-    writes = [label for label in labels if not label.startswith("SELECT")]
-    if len(", ".join(labels)) > MAX_LABEL_CHARS and len(writes) < len(labels):
-        labels = [count_text(len(labels) - len(writes), "read"), *dict.fromkeys(writes)]
-    return _arrow(replace(hops[0], label=", ".join(labels)))
+    """Return one arrow for several messages. If their labels are too long, it only counts the reads and writes."""
+    label = ", ".join(hop.label for hop in hops)
+    if len(label) > MAX_LABEL_CHARS and len(hops) > 1:
+        counts = Counter("read" if hop.label.startswith("SELECT") else "write" for hop in hops)
+        label = ", ".join(count_text(count, noun) for noun, count in counts.items())
+    return _arrow(replace(hops[0], label=label))
 
 
 def _arrow(hop: Hop) -> Arrow:
@@ -64,7 +65,7 @@ def _arrow(hop: Hop) -> Arrow:
         kind = hop.fault.kind
         remark = f"{name_nodes(hop.fault.targets)} crashed" if kind == "crash" else FAULT_REMARKS.get(kind, kind)
         remark = "held" if "race" in hop.fault.details else remark
-    is_clue = hop.commits or CLIENT in (hop.sender, hop.receiver)
+    is_turn = hop.is_clue or CLIENT in (hop.sender, hop.receiver)
     return Arrow(
         time_ns=hop.start_ns,
         senders=(hop.sender,),
@@ -74,5 +75,5 @@ def _arrow(hop: Hop) -> Arrow:
         remark=printable(remark),
         is_marked=hop.fault is not None,
         is_answer=hop.is_answer,
-        rank=Rank.ESSENTIAL if hop.fault else Rank.TURN if hop.is_clue else Rank.CLUE if is_clue else Rank.STEP,
+        rank=Rank.ESSENTIAL if hop.fault else Rank.TURN if is_turn else Rank.CLUE if hop.commits else Rank.STEP,
     )

@@ -126,8 +126,11 @@ class Trials:
             await self._recover(target)
             return trial
 
-        needs_probe = way == "once" or any(answer.is_error for answer in outcome.answers)
-        if needs_probe and not trial.missed and (stuck := await self._recover(target, fault)):
+        if (
+            self._needs_probe(outcome, fault, setting.requests[0])
+            and not trial.missed
+            and (stuck := await self._recover(target, fault))
+        ):
             trial.symptom = stuck
         elif trial.symptom and trial.symptom.kind != "stuck":
             trial.symptom = await self._recheck(outcome, trial.symptom)
@@ -346,12 +349,27 @@ class Trials:
 
     # Between two trials.
 
+    def _needs_probe(self, outcome: Outcome, fault: FaultTable, request: Request) -> bool:
+        """Return whether a trial may have left a program stuck, and has not shown the opposite."""
+        if outcome.way != "once":
+            return any(answer.is_error for answer in outcome.answers)
+        has_retry_worked = len(outcome.answers) > 1 and outcome.answers[-1].is_success
+        programs = [node for node in self.client.system.node_names() if node not in self.client.system.servers()]
+        is_alone = programs == self.client.replicas_for(request)[:1] and not outcome.target.is_async
+        return not (has_retry_worked and is_alone) or self._crashes_server(fault)
+
+    def _crashes_server(self, fault: FaultTable | None) -> bool:
+        return fault is not None and any(
+            fault.target == name and table.kind for name, table in self.client.system.services.items()
+        )
+
     async def _recover(self, target: Target, fault: FaultTable | None = None) -> Symptom | None:
         """Wait until the application works again. If it does not, restart it, and return that as a symptom."""
         # A crash of a server concerns every program, also those that only later steps need.
-        is_server_crash = fault is not None and isinstance(fault.target, str) and fault.target in self._servers()
         last_targets = {each.scenario: each for each in self.sampler.targets()}
-        probes = list((last_targets if is_server_crash else last_targets | {target.scenario: target}).values())
+        probes = list(
+            (last_targets if self._crashes_server(fault) else last_targets | {target.scenario: target}).values()
+        )
 
         async def probe(timeout_ns: int) -> list[UnservedOperation]:
             unserved = await self._probe(probes, timeout_ns)
@@ -376,9 +394,6 @@ class Trials:
             details=[f"{failure.node} did not serve {failure.kind}: {failure.error}."],
             doubt="" if failure.is_required else f"Its work may only be late. {LATE_ADVICE}",
         )
-
-    def _servers(self) -> list[str]:
-        return [name for name, service in self.client.system.services.items() if service.kind]
 
     async def _probe(self, targets: list[Target], timeout_ns: int) -> list[UnservedOperation]:
         """Send these targets to each replica, until all have their usual answers and work. This is a `Wait`."""

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.changes import Changes, Difference, Measure, differences
+from chaosctl.analysis.history.changes import Changes, Difference, differences
 from chaosctl.analysis.history.effects import Trace
 from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.history.trials import Symptom, SymptomKind, symptom_in
@@ -254,7 +254,7 @@ class Outcome:
             kind=kind,
             title=f"{self.target.name}, {self._how_sent()}: {first}",
             details=others[:MAX_DETAILS] + more,
-            subjects=sorted({_subject_of(difference.measure) for difference in found}),
+            subjects=sorted({difference.measure.subject for difference in found}),
         )
 
     def _impossible_answers(self) -> Symptom | None:
@@ -272,8 +272,3 @@ class Outcome:
         if self.way != "once":
             return HOW_SENT[self.way]
         return "sent again after an error" if len(self.answers) > 1 else f"answered with {self.answers[0].status}"
-
-
-def _subject_of(measure: Measure) -> str:
-    """Return the name for a wrong measure. A table is named whole, unless only a number in it is wrong."""
-    return str(measure) if measure.kind == "amount" else measure.subject

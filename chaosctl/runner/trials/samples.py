@@ -335,12 +335,16 @@ class Sampler:
         if self.alternative_outcomes(target):
             return set(), set()
         seen: set[Measure] = set()
-        unstable = self.background_measures | target.unstable
-        for samples in (*target.samples.values(), *(target.partner.samples.values() if target.partner else ())):
-            for sample in samples:
-                seen.update(sample.changes)
-                first = samples[0].changes
-                unstable |= {each for each in {*first, *sample.changes} if first.get(each) != sample.changes.get(each)}
+        unstable = set(self.background_measures)
+        for racer in filter(None, (target, target.partner)):
+            for way, samples in racer.samples.items():
+                for sample in samples:
+                    # A value that only a second request changes, such as a signed session, mostly depends on the time.
+                    seen.update(each for each in sample.changes if way == "once" or each.kind != "values")
+                    first = samples[0].changes
+                    unstable |= {
+                        each for each in {*first, *sample.changes} if first.get(each) != sample.changes.get(each)
+                    }
         return seen - unstable, seen & unstable
 
 

@@ -12,7 +12,7 @@ from uuid import uuid4
 
 import trio
 
-from chaosctl.analysis.history.changes import Changes, Measure
+from chaosctl.analysis.history.changes import Changes
 from chaosctl.experiment.model import Race, WorkloadTable
 from chaosctl.faults.network.labelled import LabelledMessage, has_label
 from chaosctl.runner.application.scenario import Copy, Request
@@ -60,8 +60,6 @@ class Target:
     """Its samples from whole runs of the scenario."""
     samples: dict[Way, list[Sample]] = field(default_factory=dict)
     """In these it comes first. For most targets, those of "once" are the `usual` ones."""
-    unstable: set[Measure] = field(default_factory=set)
-    """Measures that are not compared, although its samples may agree on them."""
     commits: list[MessageKind] = field(default_factory=list)
     """The lasting changes that it usually asks for or gets confirmed, in their order."""
     is_async: bool = False

@@ -44,7 +44,7 @@ BURST = 25
 MAX_LOST_COMMITS = 8
 MAX_CRASHES = 4
 MAX_DELAYS = 3
-MAX_HOLDS = 10
+MAX_HOLDS = 8
 
 _WRITE_OR_LOCK = re.compile(
     r"(INSERT|UPDATE|DELETE|REPLACE|MERGE|CALL|COPY|LOCK|COMMIT \()|SELECT .*(FOR UPDATE|lock\(\))"
@@ -233,9 +233,11 @@ class Candidates:
 
     def _is_delivery(self, site: Site) -> bool:
         """Return whether a message hands work to a program: from a server unasked, or in the answer to a poll."""
+        if site.caller == CLIENTS_NAME:
+            return False
         if site.is_answer:
             return not any(other.group == site.group and not other.is_answer for other in self.sites)
-        return site.caller != CLIENTS_NAME and not self._is_program(site.caller)
+        return not self._is_program(site.caller)
 
     def _program_under_test(self, site: Site) -> str:
         """Return the caller if it is a program, or else the callee. Return "" if that is a stub, or neither is one."""

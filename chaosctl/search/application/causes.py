@@ -2,7 +2,7 @@
 
 A *cause* has a name, which is also its key in `[expect.accept]`. The subjects that are wrong follow the colon:
 
-    POST /pay, race: revenue.total                  whichever race, held wherever
+    POST /pay, race: revenue                        whichever race, held wherever
     POST /pay, doubled: payments                    any fault can make a message come twice; the receiver is to blame
     POST /pay, half done: payments, receipts        the request is not atomic, wherever it was stopped
     POST /pay, lost before RPUSH jobs: receipts     an acknowledged request can lose work in several places
