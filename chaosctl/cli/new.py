@@ -21,7 +21,7 @@ from chaosctl.support.errors import BadInput
 
 USAGE_EXAMPLES = """\
   chaosctl new service                 an HTTP service with three nodes
-  chaosctl new application             an API with PostgreSQL and Redis
+  chaosctl new application             an API on PostgreSQL, with a scenario
   chaosctl new pattern                 a protocol that runs in simulation
   chaosctl new my-test --pattern raft  an experiment for a built-in pattern"""
 

@@ -42,12 +42,12 @@ EXAMPLES = {
         "  Test the fix:  chaosctl run majority.toml",
     ),
     "application": Example(
-        "shop",
-        ("shop.py", "dual-write.toml", "outbox.toml"),
-        "This shop can lose the payment of an order. It needs PostgreSQL and Redis.\n"
-        "  Find the bug:  chaosctl explore dual-write.toml\n"
-        "  The fix:       outbox.toml commits order and message in one transaction.\n"
-        "  Test the fix:  chaosctl explore outbox.toml",
+        "tickets",
+        ("tickets.py", "scenario.py", "tickets.toml", "locked.toml"),
+        "This shop can sell its last seat twice. It needs PostgreSQL.\n"
+        "  Find the bug:  chaosctl explore tickets.toml\n"
+        "  The fix:       locked.toml starts the shop with --lock.\n"
+        "  Test the fix:  chaosctl explore locked.toml",
         needs_drivers=True,
     ),
     "pattern": Example(

@@ -64,5 +64,5 @@ def test_the_application_gets_the_python_that_has_the_drivers(is_active, chaosct
     if is_active:
         monkeypatch.setenv("PATH", str(environment / "bin"), prepend=os.pathsep)
     chaosctl("new", "application")
-    python, *_ = tomllib.loads(Path("outbox.toml").read_text())["system"]["services"]["api"]["start"]
+    python, *_ = tomllib.loads(Path("tickets.toml").read_text())["system"]["services"]["api"]["start"]
     assert python == ("python3" if is_active else str(environment / "bin/python"))

@@ -4,11 +4,9 @@ The worker pays each order at the bank, and repeats that after an error. With RE
 order. The environment variable BUG plants one of these:
 
     twice           The bank charges again for a repeated payment.
-    twice-at-times  The same, and the worker also repeats the first payment that had an error.
     refunds-twice   The bank refunds again for a repeated refund.
     stuck           The worker hangs after an error.
     drops           The worker skips the order after an error.
-    late            The first order with an error waits for the second error.
     exits           The worker exits instead of paying.
     slow-race       The API pays. It takes a second, and then checks for an earlier payment without a lock.
     new-paths       Each call to the bank has another path.
@@ -25,13 +23,13 @@ from pathlib import Path
 
 BUG = os.environ.get("BUG")
 ROLE = sys.argv[1]
-TABLES = ("orders", "handled", "payments", "refunds", "errors")
+TABLES = ("orders", "handled", "payments", "refunds")
 REFUND_EVERY = 4
 TLS_LOOKALIKE = b"\x16\x03\x01\x00\x10" + bytes(12) + b"\r\n\r\n"
 POLL_S = 0.02
 RETRY_S = 0.1
 HANG_S = 3600
-CHARGES_AGAIN = ROLE == "bank" and BUG in ("twice", "twice-at-times", "slow-race")
+CHARGES_AGAIN = ROLE == "bank" and BUG in ("twice", "slow-race")
 
 
 def read_table(table):
@@ -104,21 +102,7 @@ def ask_bank(method, order):
 def handle_bank_error(order):
     """Wait for the next try. Return whether a bug skips the order instead."""
     time.sleep(HANG_S if BUG == "stuck" else RETRY_S)
-    if BUG == "twice-at-times" and not read_table("errors"):
-        insert("errors", order)
-        pay(order)
-    if BUG == "late":
-        return postpone(order)
     return BUG == "drops"
-
-
-def postpone(order):
-    """Skip the first order with an error, and pay it at later errors. Return whether `order` is skipped."""
-    insert("errors", order)
-    first, *later = read_table("errors")
-    if later:
-        pay(first)
-    return not later
 
 
 def migrate():

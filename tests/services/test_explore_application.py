@@ -49,10 +49,10 @@ def explore(*arguments):
 
 
 def explore_and_interrupt(progress, *arguments):
-    """Press Ctrl-C at the first line that starts with `progress`."""
+    """Press Ctrl-C at the first line that has the text `progress`."""
     command = [*CHAOSCTL, "explore", "--json", *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        next(line for line in process.stderr if line.startswith(progress))
+        next(line for line in process.stderr if progress in line)
         process.send_signal(signal.SIGINT)
         return json.loads(process.communicate()[0])
 
@@ -107,7 +107,7 @@ def test_a_search_that_was_cut_short_does_not_pass():
     ("bug", "option", "gap"),
     [
         ("none", "--time=1ms", "did not run"),
-        ("new-paths", "--limit=1", "worker takes part in each request"),
+        ("new-paths", "--limit=1", "its label is never the same"),
     ],
 )
 def test_traffic_that_got_no_fault_makes_the_verdict_unknown(bug, option, gap):
@@ -124,52 +124,43 @@ def test_an_unknown_protocol_is_named_and_prevents_no_pass():
 
 
 @pytest.mark.conformance
-def test_a_delayed_message_waits_for_a_retry_that_takes_longer_than_the_delay():
+def test_a_held_message_waits_for_a_slow_second_request():
     Path("race.toml").write_text(f"""name = "race"
 application = "{write_shop("slow-race")}"
 [[faults]]
 request = "order"
 kind = "delay"
 when = {{ from = "api", to = "bank", message = "POST /o-*" }}
-amount = "100ms"
+race = "twice"
 """)
     process = run_chaosctl("run", "race.toml", "--json")
     assert process.returncode == ExitCode.REGRESSED, process.stderr or process.stdout
-    assert "more than once" in process.stdout
+    assert "happened twice" in process.stdout
 
 
 @pytest.mark.conformance
 def test_a_worker_that_only_a_restart_repairs_fails():
     (finding,) = explore(write_shop("stuck"), "--limit=4", "--set=recovery_timeout=5s")["findings"]
-    assert (finding["verdict"], finding["title"]) == ("fail", "The application did not recover.")
+    assert (finding["verdict"], finding["title"]) == ("fail", "The application was stuck until restarted.")
 
 
 @pytest.mark.conformance
 def test_a_missing_effect_without_evidence_is_unknown():
     result = explore(write_shop("drops"), "--limit=4", "--set=recovery_timeout=5s", "--set=expect.pending={}")
     assert result["verdict"] == "unknown"
-    assert "[expect.pending]" in result["findings"][0]["why"]
+    assert "cannot see what is pending" in result["why"]
 
 
 @pytest.mark.conformance
-def test_the_written_file_has_a_fault_that_fails_every_time():
-    (finding,) = explore(write_shop("twice-at-times"), "--limit=2")["findings"]
-    assert len(finding["faults"]) == 2
-    assert "answer to POST" in Path(finding["file"]).read_text()
-
-
-@pytest.mark.conformance
-def test_work_that_came_late_is_not_shown_as_missing_after_ctrl_c():
-    result = explore_and_interrupt("Waiting for late work", write_shop("late"), "--limit=4")
-    assert (result["verdict"], result["findings"]) == ("unknown", [])
-    assert "Work came late" in str(result["gaps"])
-
-
-@pytest.mark.conformance
-def test_ctrl_c_keeps_a_regression_test_that_passes_after_the_fix():
-    result = explore_and_interrupt("Found", write_shop("twice"))
+def test_ctrl_c_keeps_a_suspect_but_offers_no_test_that_has_not_repeated_it():
+    result = explore_and_interrupt("suspect", write_shop("twice"))
     assert (result["is_interrupted"], result["verdict"]) == (True, "fail")
+    assert not result["findings"][0]["file"]
 
+
+@pytest.mark.conformance
+def test_a_regression_test_passes_after_the_fix():
+    result = explore(write_shop("twice"), "--limit=1")
     regression_test = shutil.copy(result["findings"][0]["file"], ".")
     assert run_chaosctl("run", regression_test).returncode == ExitCode.REGRESSED
 
@@ -201,8 +192,8 @@ def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
 @pytest.mark.conformance
 @pytest.mark.usefixtures("servers")
 def test_a_request_that_reached_no_server_is_lost_even_without_pending_queries():
-    overrides = ["--set=system.environment.BUG=hides-errors", "--set=expect.pending={}", "--set=recovery_timeout=10s"]
-    (finding,) = explore(EXAMPLES / "shop/outbox.toml", "--limit=2", *overrides)["findings"]
+    overrides = ["--set=system.environment.BUG=hides-errors", "--set=expect.pending={}", "--set=expect.deadline=10s"]
+    (finding,) = explore(EXAMPLES / "shop/outbox.toml", "--limit=20", *overrides)["findings"]
     assert (finding["verdict"], finding["title"]) == ("fail", "An acknowledged order had no effect.")
 
 

@@ -245,13 +245,8 @@ class Outcome:
             return None
         first, *others = (difference.describe(reference.wording) for difference in found)
         more = [f"{len(others) - MAX_DETAILS} more differ."] if len(others) > MAX_DETAILS else []
-        kind: SymptomKind = (
-            "doubled" if all(each.is_surplus for each in found if each.measure.kind != "values") else "lost"
-        )
-        if all(each.measure.kind == "values" for each in found):
-            kind = "lost"
         return Symptom(
-            kind=kind,
+            kind=_kind_of(found),
             title=f"{self.target.name}, {self._how_sent()}: {first}",
             details=others[:MAX_DETAILS] + more,
             subjects=sorted({difference.measure.subject for difference in found}),
@@ -272,3 +267,11 @@ class Outcome:
         if self.way != "once":
             return HOW_SENT[self.way]
         return "sent again after an error" if len(self.answers) > 1 else f"answered with {self.answers[0].status}"
+
+
+def _kind_of(found: list[Difference]) -> SymptomKind:
+    """Return whether rows from before the trial are gone, whether too much has happened, or else too little."""
+    counts = [each for each in found if each.measure.kind != "values"]
+    if any(each.measure.kind in ("rows", "effect") and float(each.found) < 0 < float(each.expected) for each in counts):
+        return "wiped"
+    return "doubled" if counts and all(each.is_surplus for each in counts) else "lost"

@@ -1,0 +1,69 @@
+"""Trials that went wrong become one finding per cause, and `[expect.accept]` hides no more than it names."""
+
+import pytest
+
+from chaosctl.analysis.history.changes import Measure, differences
+from chaosctl.analysis.history.trials import Symptom
+from chaosctl.faults.network.labelled import common_label, has_label
+from chaosctl.search.application.candidates import Candidate
+from chaosctl.search.application.causes import Suspect, cause_of, group_by_cause
+
+
+def suspect(kind, *subjects, request="POST /pay", stopped_before="", crash=None):
+    candidate = Candidate(request, "crash" if crash else "reset", None, (("target", crash),) if crash else ())
+    symptom = Symptom(kind=kind, title="", subjects=list(subjects), stopped_before=stopped_before)
+    return Suspect(candidate, symptom, 0, cause_of(candidate, symptom, servers=["broker"]))
+
+
+def test_suspects_are_grouped_by_cause_with_the_worst_first():
+    suspects = [
+        suspect("half done", "log"),
+        suspect("half done", "log", "payments", request="POST /pay #2"),
+        suspect("doubled", "mail"),
+        suspect("doubled", "payments"),
+        suspect("lost", "hook", stopped_before="RPUSH jobs"),
+        suspect("lost", "hook", stopped_before="RPUSH jobs", crash="api"),
+        suspect("lost", "hook", stopped_before="POST /hook"),
+        suspect("lost", "hook", stopped_before="POST /hook", crash="broker"),
+        suspect("lost", "hook", stopped_before="POST /hook", crash="broker", request="POST /other"),
+    ]
+    assert {str(cause): len(group) for cause, group in group_by_cause(suspects).items()} == {
+        "POST /pay, lost before RPUSH jobs: hook": 2,
+        "POST /pay, lost before POST /hook: hook": 1,
+        "lost in a crash of broker: hook": 2,
+        "POST /pay, doubled: mail": 1,
+        "POST /pay, doubled: payments": 1,
+        "POST /pay, half done: log, payments": 2,
+    }
+    assert [group[0].symptom.kind for group in group_by_cause(suspects).values()][::2] == ["lost", "lost", "doubled"]
+
+
+@pytest.mark.parametrize(
+    ("found", "is_accepted"),
+    [
+        (suspect("doubled", "log"), True),
+        (suspect("doubled", "log", "mail"), True),
+        (suspect("doubled", "log", "payments"), False),
+        (suspect("race", "log"), False),
+        (suspect("doubled", "log", request="POST /refund"), False),
+    ],
+)
+def test_an_accepted_finding_hides_no_other_damage(found, is_accepted):
+    assert bool(found.cause.accepted_as({"POST /pay, doubled: log, mail": "harmless"})) == is_accepted
+
+
+def test_differences_name_rows_before_numbers_and_leave_out_the_columns_of_wrong_rows():
+    rows, stars, state = Measure("rows", "star"), Measure("amount", "repo", "stars"), Measure("values", "star", "state")
+    found = differences({rows: 2, stars: -2, state: "a"}, {rows: 1, stars: -1, state: "b"}, [state, stars, rows])
+    assert [difference.describe("Alone") for difference in found] == [
+        "star gained 2 rows. Alone, it gains 1 row.",
+        "repo.stars fell by 2. Alone, it falls by 1.",
+    ]
+
+
+def test_a_random_word_in_a_key_is_learned_but_another_table_or_verb_is_not():
+    pattern = common_label("RPUSH inbox:apple", "RPUSH inbox:pear")
+    assert has_label("RPUSH inbox:plum", pattern)
+    assert not has_label("RPUSH inbox:plum:old", pattern)
+    assert common_label("INSERT orders", "INSERT payments") is None
+    assert common_label("GET user:ada", "SET user:ada") is None
