@@ -96,10 +96,10 @@ def ask_bank(method, order):
             bank.sendall(f"{method} {folder}/{order} HTTP/1.0\r\n\r\n".encode())
             return bool(bank.makefile().read())
     except OSError:
-        return handle_bank_error(order)
+        return handle_bank_error()
 
 
-def handle_bank_error(order):
+def handle_bank_error():
     """Wait for the next try. Return whether a bug skips the order instead."""
     time.sleep(HANG_S if BUG == "stuck" else RETRY_S)
     return BUG == "drops"
