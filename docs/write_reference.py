@@ -113,7 +113,7 @@ def _keys(table: type[BaseModel]) -> Iterator[tuple[str, str, str]]:
             value = field.default
             if types[name] is Duration and isinstance(value, float):
                 value = duration_text(value)
-            yield key, "required" if field.is_required() else _cell(value), texts[key]
+            yield key, "required" if field.is_required() else _cell(value), " ".join(texts[key].split())
 
 
 def _cell(value: Any) -> str:

@@ -44,6 +44,9 @@ EMBEDDED_SECRETS = [
 ]
 """Secrets inside a longer string. The group `value` is the secret."""
 
+SETTING = re.compile(r"""\s*"?(?P<key>[\w.-]+)"?\s*[=:]\s*["'`]?(?P<value>[^\s"'`]+)["'`]?,?\s*$""")
+"""A line of an INI, YAML, TOML or JSON file that sets a key to one word."""
+
 
 def hide_secrets(data: TomlTable) -> None:
     """Replace the literal secrets in a parsed file by references, in place.
@@ -54,6 +57,14 @@ def hide_secrets(data: TomlTable) -> None:
         table.update(_with_references(table))
         for name in masking.references(table):
             masking.register(name)
+
+
+def register_secrets_in(configuration: str) -> None:
+    """Mask the literal secrets of a configuration file from now on. The program that reads them may print them."""
+    for line in configuration.splitlines():
+        setting = SETTING.match(line)
+        value, key = setting.group("value", "key") if setting else (line, "")
+        _with_references(value, key)
 
 
 def tables_with_secrets(data: TomlTable) -> list[TomlTable]:

@@ -30,6 +30,7 @@ from chaosctl.experiment.toml.tables import TableBuilder
 from chaosctl.experiment.trial_file import find_application, with_application
 from chaosctl.experiment.validation.effects import check_application
 from chaosctl.experiment.validation.faults import check_faults, check_when
+from chaosctl.experiment.validation.files import read_templates
 from chaosctl.experiment.validation.options import check_options, duration_options
 from chaosctl.experiment.validation.scope import Scope, Selection, select_scope
 from chaosctl.experiment.validation.tables import (
@@ -63,6 +64,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     data = _parse_with_overrides(text, catalogue, overrides, diagnostics)
     expand_short_form(data, diagnostics)
     add_compose_services(data, diagnostics)
+    read_templates(data, diagnostics)
 
     # The user's Python files may define more patterns, faults and checks.
     code = read_own_code(data, diagnostics)

@@ -185,14 +185,23 @@ class ContainerTable(Table):
     """The services that it may call. The default faults hit these links."""
 
 
+class FileTable(Table):
+    """What chaosctl has read in a template of `files`. Saved experiments have it. You write only the path."""
+
+    template: str
+    """Its absolute path."""
+    uses: list[str] = []
+    """Its placeholders and variables."""
+
+
 class ServiceTable(Table):
     """Your program, or a server: how its nodes start, and how clients use them.
 
     `[system.service]` is the short form for a single one. In `[system.services]`, each name is a target for faults.
     Servers start first, then the `once` programs in order, then all others.
 
-    In `start`, `ready`, `environment` and requests, chaosctl fills in these words. A program with several ports
-    gives each one a number, such as `{listen:8080}` and `{listen:9090}`. The real ports are free ones.
+    In `start`, `ready`, `environment`, `files` and requests, chaosctl fills in these words. A program with several
+    ports gives each one a number, such as `{listen:8080}` and `{listen:9090}`. The real ports are free ones.
 
     - `{listen:8080}`: address and port where this node listens.
     - `{port:8080}`: the port alone.
@@ -216,7 +225,8 @@ class ServiceTable(Table):
     replicas: int | None = Field(None, ge=1, le=20)
     """Number of nodes: `api-1`, `api-2` and so on. Default: one, called `api`. In the short form: `system.nodes`."""
     once: bool = False
-    """The program runs to its end before the others start, as a migration does."""
+    """The program runs to its end before the others start, as a migration does. It shares `{data}`, the ports and the
+    `files` of your first program, or of the first that has `files`."""
     stub: bool = False
     """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
     leave_out: bool = False
@@ -239,12 +249,17 @@ class ServiceTable(Table):
     """The requests that clients send, by name."""
     environment: dict[str, str] = {}
     """More environment variables of the program."""
+    files: dict[str, FileTable] = {}
+    """Configuration files. `{ "app.ini" = "app.ini.in" }` writes `{data}/app.ini` before the first start, from a
+    template beside the experiment file. chaosctl fills in the words above, and `${NAME}` in capitals.
+    Other braces stay as they are."""
     member: str = "{address}"
     """Form of each address in `{peers:8080}` and `{members:8080}`, such as `"{name}=http://{address}"`."""
     headers: dict[str, str] = {}
     """Headers of every request. One with a field, such as `{value}`, is sent with the operations that have it."""
     setup: list[RequestTable] = []
-    """Sent in order to the first node when it first starts, such as a sign-up. Status 401 or 403 causes a `login`."""
+    """Sent in order to the first node when `ready` first answers, such as a sign-up. Each is sent once, and may take up
+    to `start_timeout`. Only status 401 or 403 causes a `login`, and a second try."""
     login: RequestTable | None = None
     """Sent to each node before its first operation, and after a status 401. Its `answer` becomes `{token}`."""
     leader: RequestTable | None = None
@@ -380,6 +395,11 @@ class SystemTable(TableWithOptions):
         for service in self.services.values():
             operations |= service.operations
         return operations
+
+    def host_of_once_programs(self) -> str:
+        """Return the program whose first node runs the `once` programs. They share its folder, ports and files."""
+        programs = {name: table for name, table in self.services.items() if not table.kind and not table.once}
+        return min(programs, key=lambda name: (programs[name].stub, not programs[name].files))
 
     def start_order(self) -> list[list[str]]:
         """Return the nodes in groups that start one after the other."""

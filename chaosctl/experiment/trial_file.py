@@ -24,6 +24,7 @@ from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.toml.parsing import decode, parse, read_file
 from chaosctl.experiment.validation.effects import APPLICATION_KEYS
 from chaosctl.experiment.values import TomlTable, toml_assignments
+from chaosctl.support.masking import expand
 from chaosctl.support.user_code import is_user_file
 
 INHERITED_TOP_LEVEL_KEYS = ("system", "network", "recovery_timeout", "settle")
@@ -89,6 +90,9 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     for service in service_tables(application["system"]).values():
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
+        for name, template in service.get("files", {}).items():
+            if isinstance(template, str):
+                service["files"][name] = str(file.parent.resolve() / expand(template))
         if is_user_file(service.get("kind")):
             service["kind"] = str((file.parent / service["kind"]).resolve())
     absolute_compose_files(application["system"], file.parent.resolve())

@@ -125,6 +125,9 @@ def _resolve_service(service: ServiceTable, toml_file: Path, key: str) -> Servic
         if not os.path.isfile(ca_file):
             raise BadInput(f"{toml_file}: {key}.ca_file: no such file: {ca_file}.")
         changes["ca_file"] = ca_file
+    for file in service.files.values():
+        if not os.path.isfile(file.template):
+            raise BadInput(f"{toml_file}: {key}.files: no such file: {file.template}.")
     changes |= _resolve_start(service, toml_file, key)
     return service.model_copy(update=changes)
 

@@ -4,18 +4,21 @@ Most tests change the example `SHOP`. Its programs api, relay and worker use the
 placeholder such as `{db:5432}` stands for the address of a service.
 """
 
+import os
 import re
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from chaosctl.experiment.config_files import write_filled
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput
+from chaosctl.support.masking import mask
 
 ROOT = Path(__file__).parents[2]
 SHOP = ROOT / "examples/shop/outbox.toml"
@@ -162,3 +165,41 @@ def test_a_missing_server_names_its_package(monkeypatch):
 def test_an_application_cannot_be_simulated():
     with pytest.raises(BadInput, match="cannot be simulated"):
         load_plan(SHOP, seed=1, overrides=[], simulate=True)
+
+
+WITH_FILE = """
+name = "mine"
+[system.services]
+db = { kind = "postgresql" }
+api = { start = ["true"], files = { "conf/app.ini" = "app.ini.in" }, ready = "http://{listen:80}/" }
+[workload]
+scenario = ["true"]
+"""
+
+
+def load_with_template(folder, template):
+    (folder / "app.ini.in").write_text(template)
+    (folder / "app.toml").write_text(WITH_FILE)
+    return load_file(folder / "app.toml", catalogue())
+
+
+def test_a_configuration_file_declares_links_and_keeps_its_secrets(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    experiment = load_with_template(tmp_path, "HOST = {db:5432}\nPASSWORD = hunter22\n")
+    assert "reset-api-to-db" in {fault.name for fault in experiment.faults}
+    assert "hunter22" not in dump(experiment) + mask("cannot log in with hunter22")
+    (tmp_path / "app.ini.in").unlink()
+    assert load(dump(experiment), catalogue()) == experiment
+
+
+def test_an_unknown_placeholder_of_a_configuration_file_is_shown_with_its_line(tmp_path):
+    with pytest.raises(BadInput, match=r'app.ini.in:2:8: unknown placeholder \{dv:5432\}. Did you mean "db:5432"'):
+        load_with_template(tmp_path, "FORMAT = {asctime}\nHOST = {dv:5432}\n")
+
+
+def test_a_configuration_file_keeps_its_own_braces(tmp_path, monkeypatch):
+    monkeypatch.setenv("MODE", "{data}")
+    own = '{asctime} {{title}} ${host} {"a": {}} {a: 1}\r\n'
+    (tmp_path / "in").write_text(own + "{db:5432|port} {data} ${MODE} {{name}} $${MODE}")
+    write_filled(str(tmp_path / "in"), tmp_path / "out", {"db:5432": "host:7", "data": "/d", "name": "api"})
+    assert (tmp_path / "out").read_bytes().decode() == own + "7 /d {data} {name} ${MODE}"

@@ -55,6 +55,10 @@ class Diagnostics:
         """Report an error that has a position but no key, such as a syntax error."""
         self._errors.append(self._diagnostic_at_span(span, "", message))
 
+    def add_in_other_file(self, diagnostic: Diagnostic) -> None:
+        """Report an error in a file that the experiment names."""
+        self._errors.append(diagnostic)
+
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""
         has_error_below = path in self._ancestors_of_errors

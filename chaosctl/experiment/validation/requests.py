@@ -52,7 +52,7 @@ def check_placeholders(scope: Scope, template: object, extra_names: Sequence[str
     """Check that each placeholder in a TOML value is well-formed, and has a known name."""
     if isinstance(template, str):
         for placeholder in placeholders(template):
-            if problem := _placeholder_error(placeholder, extra_names, path):
+            if problem := placeholder_error(placeholder, extra_names, path):
                 scope.diagnostics.add(path, problem)
     for key, child in children(template):
         check_placeholders(scope, child, extra_names, (*path, key))
@@ -71,7 +71,7 @@ def _check_response_rules(scope: Scope, request: RequestTable, path: KeyPath) ->
         scope.diagnostics.add((*path, "same"), "needs at least two places to compare.")
 
 
-def _placeholder_error(placeholder: re.Match[str], extra_names: Sequence[str], path: KeyPath) -> str | None:
+def placeholder_error(placeholder: re.Match[str], extra_names: Sequence[str], path: KeyPath) -> str | None:
     """Return the error in a placeholder of the form `{word:port|encoding}`, or None if it is valid."""
     word, port, encoding = placeholder.group("word", "port", "encoding")
     if service_addresses := [name for name in extra_names if name.startswith(f"{word}:")]:

@@ -25,6 +25,7 @@ from chaosctl.experiment.service_defaults import add_service_defaults
 from chaosctl.experiment.suggestions import join_names, nearest_name, suggestion, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
+from chaosctl.experiment.validation.files import check_files
 from chaosctl.experiment.validation.options import check_options
 from chaosctl.experiment.validation.requests import check_placeholders, check_ready, check_request
 from chaosctl.experiment.validation.scope import RESERVED_NODE_NAMES, SUBJECT_KEYS, Scope, Selection
@@ -32,7 +33,7 @@ from chaosctl.experiment.validation.service_faults import check_service_fault, c
 from chaosctl.experiment.values import TomlTable
 from chaosctl.support.masking import expand, references
 
-START_KEYS = ("start", "folder", "ready", "environment")
+START_KEYS = ("start", "folder", "ready", "environment", "files")
 """The keys that say how chaosctl starts a node."""
 
 HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "ca_file", "tls_name")
@@ -41,10 +42,10 @@ HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "
 HTTP_WORKLOADS = (APPLICATION_WORKLOAD, *INTERFACES)
 """The workloads that clients can send as HTTP requests."""
 
-HOST_KEYS = ("start", "folder", "endpoints", "network")
+HOST_KEYS = ("start", "folder", "files", "endpoints", "network")
 """The keys that a container cannot have."""
 
-ONCE_KEYS = ("once", "start", "container", "folder", "environment", "start_timeout")
+ONCE_KEYS = ("once", "start", "container", "folder", "environment", "files", "start_timeout")
 """The only keys of a program that runs once, such as a migration."""
 
 RESERVED_SERVICE_NAMES = (*RESERVED_NODE_NAMES, *ADDRESS_WORDS, *PROPERTY_WORDS, "id", "token")
@@ -262,8 +263,9 @@ def _check_program(scope: Scope, name: str) -> None:
     service = system.services[name]
     path = ("system", "services", name)
     _reject_keys(scope, service, ("options",), path, "needs `kind`, the system that has them.")
-    for key in START_KEYS:
+    for key in ("start", "folder", "ready", "environment"):
         check_placeholders(scope, getattr(service, key), scope.service_placeholders(), (*path, key))
+    check_files(scope, service, (*path, "files"))
     check_ready(scope, service.ready, (*path, "ready"))
     _check_headers(scope, service, (*path, "headers"))
     _check_login_leader_and_setup(scope, service, path)

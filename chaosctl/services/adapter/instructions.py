@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from chaosctl.experiment.application import ports_of
-from chaosctl.experiment.model import Experiment, RequestTable, SystemTable
+from chaosctl.experiment.model import Experiment, RequestTable, ServiceTable, SystemTable
 from chaosctl.services.adapter.command import Command
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, ServerRecipe
 from chaosctl.services.adapter.program import OncePrograms
@@ -112,6 +112,8 @@ def _program_options(system: SystemTable, service_name: str) -> dict[str, object
     return service.model_dump(include=copied_keys, exclude_none=True) | {
         "table": ".".join(system.path_of(service_name)),
         "environment": {} if service.container else system.environment | service.environment,
+        "setup_timeout": service.start_timeout,
+        "files": _templates(service),
         "operations": {operation: _request_options(request) for operation, request in service.operations.items()},
         "login": _request_options(service.login) if service.login else None,
         "leader": _request_options(service.leader) if service.leader else None,
@@ -123,8 +125,10 @@ def _program_options(system: SystemTable, service_name: str) -> dict[str, object
 def _once_programs(system: SystemTable, data_folders: dict[str, Path]) -> OncePrograms | None:
     """Return the programs that run to their end before the others start, such as migrations, if there are any."""
     commands = []
+    files: dict[str, str] = {}
     for name, service in system.services.items():
         if service.once and service.start:
+            files |= _templates(service)
             command = Command(
                 name=name,
                 words=service.start,
@@ -133,10 +137,15 @@ def _once_programs(system: SystemTable, data_folders: dict[str, Path]) -> OncePr
                 timeout_s=service.start_timeout,
             )
             commands.append(command)
-    # Nodes start in groups. A node of the last group runs the programs, because their databases are ready by then.
-    node = system.start_order()[-1][0]
+    if not commands:
+        return None
+    node = system.replicas()[system.host_of_once_programs()][0]
     done_file = data_folders[node].absolute().with_name("once.done")
-    return OncePrograms(commands, node, str(done_file)) if commands else None
+    return OncePrograms(commands, files, node, str(done_file))
+
+
+def _templates(service: ServiceTable) -> dict[str, str]:
+    return {name: file.template for name, file in service.files.items()}
 
 
 def _replica_options(system: SystemTable, service_name: str, node: str, carrier: Carrier) -> dict[str, object]:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import msgspec
 
+from chaosctl.experiment.config_files import write_filled
 from chaosctl.experiment.placeholders import PlaceholderValues
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.command import Command
@@ -44,6 +45,8 @@ class OncePrograms(msgspec.Struct, frozen=True):
     """The programs that run to their end before the others start."""
 
     commands: list[Command]
+    files: dict[str, str]
+    """Their configuration files, as in `ProgramOptions`."""
     node: str
     """The node that runs them."""
     done_file: str
@@ -53,6 +56,7 @@ class OncePrograms(msgspec.Struct, frozen=True):
         """Return when all have succeeded. Raises Refused if one fails."""
         while not Path(self.done_file).exists():
             if node == self.node:
+                _write_files(self.files, values)
                 for command in self.commands:
                     sys.stderr.write(command.run(values))
                 Path(self.done_file).touch()
@@ -63,6 +67,8 @@ class ProgramOptions(HttpOptions, frozen=True):
     """The keys of `ServiceTable` for one replica. `ready` is empty for a worker."""
 
     once: OncePrograms | None = None
+    files: dict[str, str] = msgspec.field(default_factory=dict)
+    """The template of each configuration file, by its name in the data folder."""
 
 
 class Program(HttpService):
@@ -77,6 +83,7 @@ class Program(HttpService):
 
     def start(self) -> list[list[str]]:
         """Return the command of the program, after the `once` programs have ended. Raises Refused if one fails."""
+        _write_files(self.options.files, self._node_values)
         if self.options.once:
             self.options.once.run_or_await(self.node.name, self._node_values)
         return super().start()
@@ -180,6 +187,11 @@ class ProgramWithEffects(Program):
         if is_preflight:
             raise Refused(why, ErrorCode.NOT_SUPPORTED)
         raise Indeterminate(why)
+
+
+def _write_files(templates: dict[str, str], values: PlaceholderValues) -> None:
+    for name, template in templates.items():
+        write_filled(template, Path(str(values["data"]), name), values)
 
 
 def _ids_or_count_at(document: object, path: str) -> list[object] | None:

@@ -29,6 +29,8 @@ class HttpOptions(SystemOptions, frozen=True):
 
     setup: list[RequestTemplate] = []
     """Sent once, when the node first starts."""
+    setup_timeout: float = 30.0
+    """How long each of them may take, in seconds. A first request is often far slower than those of clients."""
     login: RequestTemplate | None = None
     """Its response has the value of `{token}`."""
     leader: RequestTemplate | None = None

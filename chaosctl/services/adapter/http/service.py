@@ -16,6 +16,7 @@ from uuid import UUID
 import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, fill_text, placeholders
+from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch, RequestTemplate
 from chaosctl.services.adapter.http.expectation import Expectation
 from chaosctl.services.adapter.http.json_paths import parse_body, value_at
@@ -23,7 +24,7 @@ from chaosctl.services.adapter.http.messages import Response
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.adapter.node_placeholders import fill_command, node_values
-from chaosctl.services.servers.system import Refused, ServerNode, System
+from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
 
 Operation = dict[str, Any]
 """The body of a client's message: its `type`, and arguments such as `key` and `value`.
@@ -50,7 +51,6 @@ class HttpService(System):
         self.environment = {name: fill_text(text, self._node_values) for name, text in options.environment.items()}
         self.working_folder = options.folder and fill_text(options.folder, self._node_values)
         self._session = HttpSession(options, self._node_values, timeout)
-        self._completed_setup_requests = 0
 
         templates = msgspec.to_builtins([options.operations, options.headers])
         self._uses_id_placeholder = any(match["name"] == "id" for match in placeholders(templates))
@@ -69,7 +69,10 @@ class HttpService(System):
         return self._session
 
     def setup(self, session: HttpSession) -> None:
-        """Send the `setup` requests that have not succeeded yet. Raises Refused or Indeterminate."""
+        """Send each `setup` request once. Raises Refused or Indeterminate while the service does not answer yet.
+
+        A request that fails ends the run: it may have had an effect, so a second one could only mislead.
+        """
         if not self.options.setup:
             return
         response = session.get_ready_url(self._node_values)
@@ -78,9 +81,8 @@ class HttpService(System):
         if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}")
 
-        for index in range(self._completed_setup_requests, len(self.options.setup)):
-            self._send_setup(session, self.options.setup[index], toml_key=f"{self.options.table}.setup[{index}]")
-            self._completed_setup_requests += 1
+        for index, request in enumerate(self.options.setup):
+            self._send_setup(session, request, toml_key=f"{self.options.table}.setup[{index}]")
 
     def is_ready(self, session: HttpSession) -> bool:
         """Return True if `ready` answers that the node can serve. Raises Refused with any other answer."""
@@ -100,10 +102,14 @@ class HttpService(System):
         return response.is_2xx or (not names_page and response.status < HTTPStatus.INTERNAL_SERVER_ERROR)
 
     def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
-        response = session.send(request, self._node_values)
-        if self._should_log_in(response):
-            response = session.send(request, session.logged_in_values())
-        session.secret_exchange("setup", toml_key, request, response).raise_unless_accepted()
+        timeout_s = self.options.setup_timeout
+        try:
+            response = session.send_slow(request, self._node_values, timeout_s)
+            if self._should_log_in(response):
+                response = session.send_slow(request, session.logged_in_values(), timeout_s)
+            session.secret_exchange("setup", toml_key, request, response).raise_unless_accepted()
+        except (Refused, Indeterminate) as error:
+            raise Refused(f"{toml_key}: {str(error).removeprefix(f'{toml_key}: ')}", ErrorCode.NOT_SUPPORTED) from error
 
     def _should_log_in(self, response: Response) -> bool:
         return response.status in LOGIN_REQUIRED_STATUSES and self.options.login is not None
