@@ -7,6 +7,7 @@ one correct way to end.
 This module only waits and records. The check `effects` judges the last reading.
 """
 
+import math
 from dataclasses import dataclass, field
 
 from chaosctl.analysis.history.effects import (
@@ -78,7 +79,12 @@ class Application:
         that worker and hide the problem.
         """
         self.workload.is_holding = True  # This lowers the request rate, so that a slow worker can catch up.
-        problem = await self._wait_for_outcomes(since_ns, timeout_ns)
+        problem = await self._wait_for_outcomes(since_ns, READ_INTERVAL_NS)
+        # A worker that gets through repeated jobs adds no effect. So the wait also goes on while the backlog shrinks.
+        backlog = math.inf
+        while problem and (pending := sum((await self.queries.read()).pending.values())) < backlog:
+            backlog = pending
+            problem = await self._wait_for_outcomes(since_ns, timeout_ns)
         self.workload.is_holding = False
         return [] if problem is None else _unfinished("new operations", problem)
 
