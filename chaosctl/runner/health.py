@@ -70,15 +70,18 @@ class RouteState(msgspec.Struct):
         return bool(self.error_name) and self.error_name not in NO_REPLY_ERRORS
 
 
-class KindState(msgspec.Struct):
-    """What clients have seen of one kind of operation, on all nodes together."""
+class Successes(msgspec.Struct):
+    """Whether one kind of operation succeeds: at one node if every node must serve, and otherwise at any."""
 
     has_succeeded: bool = False
     has_succeeded_since_fault: bool = False
     refusals_since_success: int = 0
     last_refusal: Operation | None = None
 
-    # Only from before the first fault.
+
+class KindState(msgspec.Struct):
+    """Which nodes served one kind of operation before the first fault."""
+
     last_serving_node: str | None = None
     was_served_by_two_at_once: bool = False
 
@@ -96,6 +99,7 @@ class Health:
         self._every_node_serves = every_node_serves
         self._answered_keys: set[tuple[str, Key]] = set()  # With the kind of operation.
         self._key_failures: dict[tuple[Route, Key], Operation] = {}  # The oldest first.
+        self._successes: defaultdict[Route | str, Successes] = defaultdict(Successes)  # See `_successes_of`.
         self._kinds: defaultdict[str, KindState] = defaultdict(KindState)
 
     # What happens during the run.
@@ -103,8 +107,8 @@ class Health:
     def saw_fault(self, time_ns: int) -> None:
         """Note that a fault began or ended: earlier answers no longer show that the system serves."""
         self.last_fault_ns = time_ns
-        for kind_state in self._kinds.values():
-            kind_state.has_succeeded_since_fault = False
+        for successes in self._successes.values():
+            successes.has_succeeded_since_fault = False
         for state in self.routes.values():
             state.answer_count = 0
             state.missed_rounds = 0
@@ -122,7 +126,7 @@ class Health:
         elif sent_ns < self.last_fault_ns:
             return  # It says nothing about the system after the fault.
         self._count_answer(state, outcome)
-        self._count_success_or_refusal(kind, outcome)
+        self._count_success_or_refusal(route, outcome)
 
     # What recovery needs to know.
 
@@ -155,19 +159,17 @@ class Health:
         """Return the routes through which a new leader might serve the kinds that fail on these routes."""
         if self._every_node_serves:
             return []
-        failing_routes = [
-            route for route in routes if self.routes[route].failure or self.must_succeed_again(route.kind)
-        ]
+        failing_routes = [route for route in routes if self.routes[route].failure or self.must_succeed_again(route)]
         kinds = dict.fromkeys(route.kind for route in failing_routes)
         candidates = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
         return [route for route in candidates if not self.routes[route].answer_count]
 
-    def must_succeed_again(self, kind: str) -> bool:
-        """Return whether a kind of operation used to succeed, but not since the last fault or many refusals."""
-        kind_state = self._kinds[kind]
-        if not kind_state.has_succeeded:
+    def must_succeed_again(self, route: Route) -> bool:
+        """Return whether a route's operation used to succeed, but not since the last fault or many refusals."""
+        successes = self._successes_of(route)
+        if not successes.has_succeeded:
             return False
-        return not kind_state.has_succeeded_since_fault or kind_state.refusals_since_success >= MAX_REFUSALS
+        return not successes.has_succeeded_since_fault or successes.refusals_since_success >= MAX_REFUSALS
 
     def must_serve(self, route: Route) -> bool:
         """Return whether to wait for a route: some node has served its kind, and no leader serves it instead."""
@@ -189,8 +191,8 @@ class Health:
         """Return how a route fails; None if nothing was seen to fail."""
         state = self.routes[route]
         outcome = state.failure
-        if outcome is None and self.must_succeed_again(route.kind):
-            outcome = self._kinds[route.kind].last_refusal
+        if outcome is None and self.must_succeed_again(route):
+            outcome = self._successes_of(route).last_refusal
         return None if outcome is None else self._describe(route, outcome)
 
     def describe_failing_key(self, route: Route, key: Key) -> UnservedOperation:
@@ -202,10 +204,13 @@ class Health:
         symptom: OutageSymptom = "refuses" if outcome.refused else "fails"
         return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
+    def _successes_of(self, route: Route) -> Successes:
+        return self._successes[route if self._every_node_serves else route.kind]
+
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
         can_be_probed = state.is_used_by_workload and state.missed_rounds < MAX_MISSED_ROUNDS
-        return can_be_probed and (state.answer_count < MIN_ANSWERS or self.must_succeed_again(route.kind))
+        return can_be_probed and (state.answer_count < MIN_ANSWERS or self.must_succeed_again(route))
 
     def _could_be_healthy(self, state: RouteState, outcome: Operation) -> bool:
         """Return whether a healthy node could fail like this: a lock is held, or the node was always a follower."""
@@ -247,21 +252,21 @@ class Health:
             # could otherwise go on for ever although the system is healthy.
             state.answer_count = 0
 
-    def _count_success_or_refusal(self, kind: str, outcome: Operation) -> None:
+    def _count_success_or_refusal(self, route: Route, outcome: Operation) -> None:
         """Count the refusals of a kind since its last success.
 
         Kinds that never succeeded are not counted. Neither are `exhaustible` ones, such as a withdrawal, which a
         healthy system refuses for ever once the money is used up.
         """
-        kind_state = self._kinds[kind]
+        successes = self._successes_of(route)
         if outcome.type == "ok" and outcome.f not in self._workload.exhaustible:
-            kind_state.has_succeeded = True
-            kind_state.has_succeeded_since_fault = True
-            kind_state.refusals_since_success = 0
-        elif outcome.refused and kind_state.has_succeeded:
-            kind_state.last_refusal = outcome
+            successes.has_succeeded = True
+            successes.has_succeeded_since_fault = True
+            successes.refusals_since_success = 0
+        elif outcome.refused and successes.has_succeeded:
+            successes.last_refusal = outcome
             if not self.is_probing:  # Concurrent probes cause conflicts, which must not undo a success.
-                kind_state.refusals_since_success += 1
+                successes.refusals_since_success += 1
 
     # Inferring leaders.
 

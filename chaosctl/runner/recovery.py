@@ -349,7 +349,7 @@ class Recovery:
 
     def _send_probe(self, route: Route, *, may_write: bool) -> None:
         """Draw operations from the workload until one fits the route, and send it. See also `OTHER_PROBE_SHARE`."""
-        if may_write and self.health.must_succeed_again(route.kind) and self.random.random() < OTHER_PROBE_SHARE:
+        if may_write and self.health.must_succeed_again(route) and self.random.random() < OTHER_PROBE_SHARE:
             draws = 1  # Take the first operation, whatever its kind.
         else:
             draws = MAX_DRAWS

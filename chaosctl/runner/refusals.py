@@ -33,15 +33,16 @@ def run_with_control(
     if not last_success_ns or has_other_failure or run.interrupted or plan.experiment.has_trials:
         return run
 
-    operations = ", ".join(last_success_ns)
+    refused = frozenset(operation for _node, operation in last_success_ns)
+    operations = ", ".join(sorted(refused))
     notify(f"Every {operations} was refused at the end: trying the same workload without faults.")
     duration_s = LENGTH_FACTOR * max(last_success_ns.values()) / NS_PER_S + LENGTH_MARGIN_S
-    if not last_success_ns.keys() <= _refused_without_faults(run, duration_s, watch):
+    if not refused <= _refused_without_faults(run, duration_s, watch):
         return run
 
     notify(f"{operations} is refused without faults too: repeating the run, and accepting that.")
     fresh_plan = make_plan(plan.experiment, plan.seed)
-    fresh_plan.workload.exhaustible |= frozenset(last_success_ns)
+    fresh_plan.workload.exhaustible |= refused
     return run_on_processes(fresh_plan, results_folder, watch)
 
 
@@ -53,4 +54,4 @@ def _refused_without_faults(run: RunResult, duration_s: float, watch: Watcher | 
         control = run_on_processes(make_plan(experiment, run.plan.seed), run.folder / CONTROL_FOLDER, watch)
     except RunError:  # The damage has outlasted the first run, as it can in a service that chaosctl did not start.
         return set()
-    return set(refused_for_good(control.recording))
+    return {operation for _node, operation in refused_for_good(control.recording)}

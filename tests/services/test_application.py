@@ -398,6 +398,15 @@ def test_exits_and_refusals_fail_only_if_a_fault_has_caused_them(run, tmp_path, 
 
 
 @pytest.mark.conformance
+@pytest.mark.timeout(600)
+def test_a_healthy_replica_does_not_hide_one_that_refuses_everything(run, tmp_path):
+    (tmp_path / "server.py").write_text(CHANGING_SERVER)
+    overrides = ("system.environment.BEHAVIOUR=stale-lock", "system.services.api.replicas=2")
+    result = run(CHANGING_AUDITS.replace('target = "api"', 'target = "api-2"'), *overrides)
+    assert "api-2 refused every audit" in result.verdict.checks["progress"].why
+
+
+@pytest.mark.conformance
 def test_a_retry_has_the_same_id_and_goes_to_the_next_replica(run):
     faults = 'faults=[{ kind = "crash", target = "api-1", at = "1s", duration = "1s" }]'
     calls = calls_of(run(SHOP, "system.services.api.replicas=2", "grace=1s", faults).recording)

@@ -122,19 +122,21 @@ def workload_calls(recording: Recording) -> list[Call]:
         is_preflight = call.due_ns < 0
         may_still_complete = call.completed is None and call.deadline_ns > last_ns
         if not (is_preflight or call.invoked.probe or call.invoked.final or may_still_complete):
-            is_outage = call.last.refused and call.ended_ns > refused_since_ns.get(call.invoked.f, END_OF_TIME)
+            since_ns = refused_since_ns.get((call.invoked.node, call.invoked.f), END_OF_TIME)
+            is_outage = call.last.refused and call.ended_ns > since_ns
             calls.append(call._replace(completed=replace(call.last, refused=False)) if is_outage else call)
     return calls
 
 
-def refused_for_good(recording: Recording) -> dict[str, int]:
-    """Return the operations that the system still refused when the runner gave up, each with its last success."""
+def refused_for_good(recording: Recording) -> dict[tuple[str, str], int]:
+    """Return each node and operation that it still refused when the runner gave up, with the last success."""
     last_success_ns = {}
     for outage in events_of(recording, NotRecovered):
         for failure in outage.unserved:
             if failure.symptom == "refuses" and failure.is_required:
-                ends_ns = (call.ended_ns for call in successful_calls(recording, failure.kind))
-                last_success_ns[failure.kind] = max((end for end in ends_ns if end <= outage.until_ns), default=0)
+                calls = (call for call in successful_calls(recording, failure.kind) if failure.node in call.nodes)
+                ends_ns = (call.ended_ns for call in calls if call.ended_ns <= outage.until_ns)
+                last_success_ns[failure.node, failure.kind] = max(ends_ns, default=0)
     return last_success_ns
 
 
