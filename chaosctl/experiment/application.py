@@ -34,8 +34,8 @@ from chaosctl.experiment.placeholders import ADDRESS_WORDS, placeholders
 from chaosctl.experiment.service import service_tables
 from chaosctl.experiment.values import TomlTable, duration_text
 
-DEFAULT_RATE = 10
-"""Operations per second. Each causes many messages, and a single worker must keep up."""
+SCENARIO_TIMEOUT = "5s"
+"""The default `workload.timeout` with a scenario, whose requests include slow ones such as a sign-up."""
 
 FLAKY_S = 5.0
 """How long a link stays flaky."""

@@ -561,7 +561,8 @@ class WorkloadTable(TableWithOptions):
     """What clients send: `chaosctl list workloads`. Default: the first one of the pattern."""
     rate: float | None = Field(None, ge=0)
     """Operations per second, at one node after the other, whatever the system does. Without it, each client sends its
-    next request after the last answer."""
+    next request after the last answer. For an application with requests of its own, chaosctl then chooses a rate from
+    what it serves in the warm-up. With a `scenario`, this counts copies of it, of which at most 16 run at once."""
     clients: int | None = Field(None, ge=1, le=10_000)
     """Number of clients. Client i talks to node i, and starts over after the last node. With a `rate`, chaosctl adds
     clients while all are busy. Default: at least 5, and equally many for each node."""
@@ -571,14 +572,15 @@ class WorkloadTable(TableWithOptions):
     """Number of operations that start at the same time, on different nodes. The `rate` stays the same."""
     given_timeout: Duration | None = Field(None, alias="timeout")
     """An operation without an answer by then is indeterminate and counts against availability. Default: 1 s, and more
-    on a slow network."""
+    on a slow network. With a `scenario`: 5 s."""
     hang_up: bool = False
     """Clients notice at once that their node was killed, as with a broken connection. Default for services: true."""
     script: list[ScriptStep] = []
     """Operations to send, one by one."""
     scenario: list[str] | None = Field(None, min_length=1)
     """For an application: a command, such as a test, that sends HTTP requests to `$BASE_URL` and ends with status 0.
-    It names what it creates after `$CHAOSCTL_ID`. In its arguments, these two are `{url}` and `{id}`."""
+    It names what it creates after `$CHAOSCTL_ID`. In its arguments, these two are `{url}` and `{id}`.
+    `run` measures each request, such as `POST /orders/*/pay`, and requires that new copies pass after each fault."""
     folder: str | None = None
     """Where the scenario starts. Default: the folder of the experiment file."""
     _default_timeout: float = PrivateAttr(CLIENT_TIMEOUT_S)

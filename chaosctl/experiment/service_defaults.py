@@ -64,9 +64,9 @@ def add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Dia
     workload.setdefault("hang_up", True)  # Clients of a real service see their connection break when a node is killed.
     if "scenario" in workload:
         _add_entry(data["system"])
+        workload.setdefault("timeout", application.SCENARIO_TIMEOUT)
     if _has_own_requests(data):
         workload.setdefault("kind", APPLICATION_WORKLOAD)
-        workload.setdefault("rate", application.DEFAULT_RATE)
     if tested_class:
         _add_server_workload(data, tested_class)
     else:
@@ -227,7 +227,8 @@ def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
         data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.
 
     workload = data["workload"]
-    workload.setdefault("rate", DEFAULT_RATE)
+    if workload.get("kind") != APPLICATION_WORKLOAD:  # That gets its rate in the warm-up.
+        workload.setdefault("rate", DEFAULT_RATE)
     checks_text = str(data["expect"].get("checks"))  # As text, because the value may not be a list.
     if workload.get("kind") == "g-counter" and "counter-current" in checks_text:
         # `settle` is the idle time before the final reads. A counter that is always current needs none to converge.

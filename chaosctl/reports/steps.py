@@ -17,6 +17,8 @@ from chaosctl.analysis.history.event_types.runner import (
     CallRefused,
     NotRecovered,
     NotTried,
+    RateChosen,
+    ScenarioLearned,
     StepEnded,
     UnlabelledTraffic,
     UnreadTraffic,
@@ -74,6 +76,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
 
 def untested_notes(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each reason why faults, operations or traffic were left out."""
+    yield from _load_notes(recording)
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)
@@ -90,6 +93,15 @@ def untested_notes(recording: Recording) -> Iterator[str]:
         for operation in steps[0].held_back:
             note = f"Not tried: {operation} during faults. Availability there is that of the other operations."
             yield printable(note)
+
+
+def _load_notes(recording: Recording) -> Iterator[str]:
+    has_scenario = bool(events_of(recording, ScenarioLearned))
+    for chosen in events_of(recording, RateChosen):
+        unit = "copies of the scenario" if has_scenario else "operations"
+        yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
+    if has_scenario:
+        yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."
 
 
 def _recovery_text(step_end: StepEnded, fault_end_ns: int, unreadable_ns: int) -> str:

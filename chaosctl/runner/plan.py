@@ -109,7 +109,7 @@ class Plan:
             is_lossy=bool(experiment.network.loss) or any(link.loss for link in experiment.network.links),
             is_stepwise=experiment.stepwise,
             promises=experiment.expect.promises,
-            is_closed_loop=workload.rate is None and not workload.script,
+            is_closed_loop=workload.rate is None and not workload.script and not experiment.has_own_requests,
             is_scripted=bool(workload.script),
             is_simulated=is_simulated,
             extra_recovery_s=subject.extra_recovery_s,

@@ -9,9 +9,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from chaosctl.analysis.history.calls import refused_for_good
+from chaosctl.analysis.history.event_types.runner import NotRecovered
+from chaosctl.analysis.history.events import events_of
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import Watcher, run_on_processes
+from chaosctl.runner.workloads.application import SCENARIO
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_S
 
@@ -36,10 +39,17 @@ def run_with_control(
     refused = frozenset(operation for _node, operation in last_success_ns)
     operations = ", ".join(sorted(refused))
     notify(f"Every {operations} was refused at the end: trying the same workload without faults.")
-    duration_s = LENGTH_FACTOR * max(last_success_ns.values()) / NS_PER_S + LENGTH_MARGIN_S
+    # The history has no successes of whole scenarios, so for them the time of the outage counts.
+    lasted_ns = (
+        events_of(run.recording, NotRecovered)[0].since_ns if SCENARIO in refused else max(last_success_ns.values())
+    )
+    duration_s = LENGTH_FACTOR * lasted_ns / NS_PER_S + LENGTH_MARGIN_S
     if not refused <= _refused_without_faults(run, duration_s, watch):
         return run
 
+    if SCENARIO in refused:
+        advice = "Let it use only data that it has created, and name that after $CHAOSCTL_ID."
+        raise RunError(f"workload.scenario passes at first, but keeps failing later, also without faults. {advice}")
     notify(f"{operations} is refused without faults too: repeating the run, and accepting that.")
     fresh_plan = make_plan(plan.experiment, plan.seed)
     fresh_plan.workload.exhaustible |= refused

@@ -7,3 +7,8 @@ NS_PER_S = 1_000_000_000
 def to_ns(seconds: float) -> int:
     """Convert seconds to whole nanoseconds."""
     return round(seconds * NS_PER_S)
+
+
+def round_rate(per_s: float) -> float:
+    """Return a rate with two significant digits, as one would write it into a file."""
+    return float(f"{per_s:.2g}")

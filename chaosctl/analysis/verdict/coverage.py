@@ -29,6 +29,7 @@ from chaosctl.analysis.history.event_types.runner import (
     PastNetwork,
     Problem,
     Ready,
+    ScenarioLearned,
     Started,
 )
 from chaosctl.analysis.history.events import events_of
@@ -43,6 +44,7 @@ from chaosctl.analysis.verdict.advice import (
     load_key,
     unmatched_answers_clause,
 )
+from chaosctl.analysis.verdict.calm import why_unavailable
 from chaosctl.analysis.verdict.machine import describe_busy_machine
 from chaosctl.analysis.verdict.steady_state import why_not_steady
 
@@ -96,7 +98,7 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
     untested_gaps = [
         *_gaps("nothing-finished", _why_nothing_finished(recording)),
         *_gaps_of_ineffective_faults(recording),
-        *_gaps("unsteady", why_not_steady(recording)),
+        *_gaps("unsteady", why_unavailable(recording) or why_not_steady(recording)),
     ]
     if not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
         untested_gaps = _gaps("never-succeeded", _why_never_succeeded(recording))
@@ -204,7 +206,9 @@ def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 
 def _why_never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
-    if events_of(recording, TrialEnded):  # The scenario has passed without a fault, so it expects its refusals.
+    if events_of(
+        recording, TrialEnded, ScenarioLearned
+    ):  # The scenario has passed without a fault, so it expects its refusals.
         return
     calls = calls_of(recording)
     sent = {call.invoked.f for call in calls}

@@ -45,6 +45,9 @@ HOLD_NS = 200 * NS_PER_MS
 MAX_WARM_UP_NS = 5 * NS_PER_S
 """A system that has just started may still fail operations. The first fault waits at most this long for that to end."""
 
+CALM_NS = 3 * NS_PER_S
+"""The default plan first watches an application without faults, because an overload takes time to build up."""
+
 MAX_OVERTIME_NS = 20 * NS_PER_S
 """Once recoveries have taken this long in total, the default plan skips faults, so that it ends in about a minute.
 
@@ -94,6 +97,7 @@ class Steps(msgspec.Struct):
             step = self._replace_useless_power_cut(name, fault.model_copy(update={"name": name, "at": None}))
             await self._race_then_wait(gap_ns)
             if index == 0:
+                await self.clock.sleep(CALM_NS if is_default_plan and experiment.has_own_requests else 0)
                 await self._warm_up()
             has_recovered = await self._run_step(step)
             if not has_recovered:

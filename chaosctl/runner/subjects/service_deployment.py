@@ -13,9 +13,13 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+import trio
+
+from chaosctl.analysis.history.event_types.runner import RateChosen
 from chaosctl.analysis.history.records import FaultRow
 from chaosctl.experiment.model import POWER_CUT, Experiment
 from chaosctl.experiment.service import transport_of
@@ -23,7 +27,11 @@ from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.copies import Copies
 from chaosctl.runner.application.queries import Queries
+from chaosctl.runner.application.rate import MAX_COPY_RATE, MAX_RATE, Attempt, choose_rate
+from chaosctl.runner.application.relay import Relay
+from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.application.traffic import Traffic
 from chaosctl.runner.cluster.adapter_router import AdapterRouter
 from chaosctl.runner.cluster.launch import NodeProgram
@@ -144,10 +152,17 @@ class EffectsDeployment(ServiceDeployment):
             settle_ns=parts.settle_ns,
             timeout_ns=parts.recovery_timeout_ns,
         )
+        self._workload = cast("ApplicationWorkload", parts.workload)
+        self._relay = Relay(self._workload, parts.clients, parts.members)
         parts.clients.on_outcome.append(self._application.saw_outcome)
         self.recovery.after_each_fault.append(self._application.wait_for_new_effects)
         if "no-durability" not in parts.experiment.expect.promises:  # Otherwise a restart may lose work.
             self.recovery.programs = _programs_in_restart_order(parts)
+
+    async def carry_traffic(self, runtime: "Processes") -> None:
+        """Also carry the requests of a scenario."""
+        async with trio.open_nursery() as self._nursery:
+            await super().carry_traffic(runtime)
 
     async def preflight(self) -> None:
         """Send each declared operation until it succeeds, and wait for its effects. Older data does not count."""
@@ -159,6 +174,46 @@ class EffectsDeployment(ServiceDeployment):
             self._check_redis_databases()  # It has the better explanation.
             raise
         self._check_redis_databases()
+        if not self.parts.experiment.has_trials:  # Trials have a warm-up of their own.
+            await self._prepare_load()
+
+    async def _prepare_load(self) -> None:
+        """Add the scenario to the workload, and choose the rate if the file has none."""
+        experiment = self.parts.experiment
+        attempts: list[Attempt] = [partial(self._try_operation, name) for name in experiment.system.operations()]
+        if experiment.workload.scenario:
+            attempts.append(await self._add_scenario())
+        if experiment.workload.rate is None and not experiment.workload.script:
+            rate = await choose_rate(attempts, MAX_COPY_RATE if experiment.workload.scenario else MAX_RATE)
+            self.parts.clients.rate = rate
+            self.parts.journal.event(RateChosen, rate=rate)
+
+    async def _try_operation(self, name: str) -> bool:
+        invocation = self._workload.scripted(name, None)
+        assert invocation.node, "the replicas take turns"
+        return not (await self._relay.send(Request(name, invocation.value), invocation.node)).is_error
+
+    async def _add_scenario(self) -> Attempt:
+        """Warm up the scenario, and return how to run one more copy. Raises RunError if it is not usable."""
+        parts = self.parts
+        (nodes,) = (parts.placement[name] for name, table in parts.experiment.system.services.items() if table.entry)
+        copies = Copies(
+            parts.experiment.workload,
+            self._relay,
+            parts.clients,
+            self.health,
+            parts.journal,
+            parts.clock,
+            self._nursery,
+            hang_ns=parts.recovery_timeout_ns,
+        )
+        parts.clients.on_outcome.remove(self.health.saw_outcome)
+        parts.clients.on_outcome.append(copies.saw_outcome)
+        parts.clients.delegate = copies
+        await copies.warm_up(nodes)
+        self._workload.add_scenario(nodes)
+        turns = cycle(nodes)
+        return lambda: copies.run(next(turns))
 
     def _check_redis_databases(self) -> None:
         if self._router.labeller is not None:
@@ -169,12 +224,8 @@ class EffectsDeployment(ServiceDeployment):
         parts = self.parts
         if not parts.experiment.has_trials:
             return super().make_driver(schedule, search)
-        workload = cast("ApplicationWorkload", parts.workload)
-        client = TrialClient(
-            parts.experiment.system, workload, parts.clients, parts.members, parts.journal, parts.clock
-        )
+        client = TrialClient(parts.experiment.system, self._relay, parts.members, parts.journal, parts.clock)
         watcher = Watcher(parts.experiment, self._queries)
-        parts.clients.on_outcome.append(client.saw_outcome)
         assert self._router.labeller, "the messages of an application have labels"
         self._router.labeller.observers += [client.saw_message, watcher.saw_message]
         return Trials(self._application, watcher, client, schedule, self.recovery, search)

@@ -29,9 +29,10 @@ from chaosctl.faults.plan import PlannedFault, fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.application.application import Application
 from chaosctl.runner.application.changes import Watcher
+from chaosctl.runner.application.relay import Answer
 from chaosctl.runner.application.scenario import Request
 from chaosctl.runner.recovery import Recovery
-from chaosctl.runner.trials.client import Answer, TrialClient
+from chaosctl.runner.trials.client import TrialClient
 from chaosctl.runner.trials.outcome import Outcome
 from chaosctl.runner.trials.samples import MAX_OUTCOME_ATTEMPTS, Sampler, Setting
 from chaosctl.runner.trials.walk import Diverged, Target, Way

@@ -25,7 +25,7 @@ from chaosctl.analysis.history.records import UnservedOperation
 from chaosctl.analysis.history.trials import Symptom, SymptomKind, symptom_in
 from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
 from chaosctl.analysis.verdict.machine import lost_to_delays_ns
-from chaosctl.runner.trials.client import Answer
+from chaosctl.runner.application.relay import Answer
 from chaosctl.runner.trials.samples import AFTERMATH_NS, Sampler
 from chaosctl.runner.trials.walk import Target, Way
 from chaosctl.services.traffic.labels import asked_label

@@ -153,7 +153,8 @@ class Sampler:
                         else:
                             await self._sample_in_passing(known[position], request)
             except Diverged as error:
-                raise _unusable(walk, f"hangs: {error}", "It must send its requests to $BASE_URL, and end") from None
+                assert walk.copy, "only a command can hang"
+                raise walk.copy.hang_error(str(error)) from None
             _require_usable(walk, steps, scenario.steps, is_first=is_first)
         if is_first:
             scenario.steps = steps
@@ -378,22 +379,10 @@ def _require_usable(walk: Walk, steps: list[list[Target]], known_steps: list[lis
     """Raise RunError unless a scenario that has ended has passed, and has sent the same steps as before."""
     if walk.copy is None:
         return
-    if status := walk.copy.exit_status:
-        if is_first:
-            raise _unusable(
-                walk, f"fails without any fault, with status {status}", "It must send to $BASE_URL, and pass"
-            )
-        advice = "Name all that it creates after $CHAOSCTL_ID, and create shared data in `setup`"
-        raise _unusable(walk, f"passes once, but fails with status {status} when it runs again", advice)
+    walk.copy.require_passed(is_first=is_first)
     if not steps:
         advice = "It must send POST, PUT, PATCH or DELETE to $BASE_URL, which is {url} in its arguments"
-        raise _unusable(walk, "sends no request that writes", advice)
+        raise walk.copy.error("sends no request that writes", advice)
     if not is_first and (len(steps) != len(known_steps) or not all(map(_has_same_labels, known_steps, steps))):
         advice = "Only GET requests may vary. Create shared data in `setup`"
-        raise _unusable(walk, "sends other requests when it runs again", advice)
-
-
-def _unusable(walk: Walk, problem: str, advice: str) -> RunError:
-    output = walk.copy.last_output() if walk.copy else []
-    quoted = "".join(f"\n  {line}" for line in output)
-    return RunError(f"workload.scenario {problem}. {advice}." + (f" Its output ends with:{quoted}" if output else ""))
+        raise walk.copy.error("sends other requests when it runs again", advice)

@@ -15,17 +15,15 @@ import trio
 from chaosctl.analysis.history.changes import Changes
 from chaosctl.experiment.model import Race, WorkloadTable
 from chaosctl.faults.network.labelled import LabelledMessage, has_label
-from chaosctl.runner.application.scenario import Copy, Request
-from chaosctl.runner.trials.client import POLL_NS, Answer, MessageKind, TrialClient
+from chaosctl.runner.application.relay import Answer
+from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.runner.trials.client import POLL_NS, MessageKind, TrialClient
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 TOGETHER_NS = 30 * NS_PER_MS
 """Requests come at the same time if the scenario has not been idle for this long between them."""
 
 MAX_TOGETHER_NS = NS_PER_S
-
-MAX_REQUESTS = 1000
-"""A scenario that sends more counts as one that never ends."""
 
 Way = Literal["once"] | Race
 """How a target is sent: alone, or followed by a second request."""

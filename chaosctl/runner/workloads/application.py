@@ -18,6 +18,9 @@ from msgspec.structs import replace
 from chaosctl.experiment.model import OperationTable, ServiceTable
 from chaosctl.runner.workloads.workload import CONDITION_FAILED, Body, Invocation, Outcome, Workload
 
+SCENARIO = "run of the scenario"
+"""The operation that starts a copy of `workload.scenario`. The history has only the requests of that copy."""
+
 RATE_SHARE_WHILE_HOLDING = 0.2
 """The share of operations that clients still send while the runner has set `is_holding`.
 
@@ -46,15 +49,19 @@ class ApplicationWorkload(Workload):
         # Other workloads set `refusals` on their class, but here the names of the operations are known only now.
         self.refusals = dict.fromkeys(self._tables, CONDITION_FAILED)  # type: ignore[misc]
 
+    def add_scenario(self, nodes: tuple[str, ...]) -> None:
+        """Let `next` also choose copies of the scenario, for these nodes."""
+        self._next_replica[SCENARIO] = cycle(nodes)
+
     def of_scenario(self, name: str, copy_id: str, node: str, files: dict[str, str]) -> Invocation:
         """Return the operation for a request of a scenario. The adapter finds the request itself in `files`."""
         self.refusals[name] = CONDITION_FAILED
         return Invocation(name, copy_id, node=node, extra=files)
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        if not self._tables or (self.is_holding and random.random() > RATE_SHARE_WHILE_HOLDING):
+        if not self._next_replica or (self.is_holding and random.random() > RATE_SHARE_WHILE_HOLDING):
             return None
-        return self.scripted(random.choice(list(self._tables)), None)
+        return self.scripted(random.choice(list(self._next_replica)), None)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         if value is not None:
@@ -82,4 +89,4 @@ class ApplicationWorkload(Workload):
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
         """Return ordinary operations to send just before a crash. The default would call our `race`, and get none."""
-        return super().race(count, random)
+        return super().race(1 if SCENARIO in self._next_replica else count, random)  # A copy has many requests.

@@ -65,6 +65,8 @@ class Clients:
         pending_probes: The number of probes that have not ended.
         final_reads: Those of the last `send_final_reads` that are unsent, and those that must be sent again.
         on_outcome: Called at the end of each operation that was sent.
+        rate: That of the file, unless the deployment chooses one before the load starts.
+        delegate: Takes the operations that are more than one request.
         shed_filter: If it returns True for an operation of the load and its node, the operation fails unsent.
 
     """
@@ -96,6 +98,8 @@ class Clients:
         self._silent_nodes: set[str] = set()  # They have answered nothing for a whole timeout.
 
         self.tally = self._log.tally
+        self.rate = settings.rate
+        self.delegate: Delegate | None = None
         self.pending_probes = 0
         self.final_reads = FinalReads()
         self.on_outcome: list[OutcomeCallback] = []
@@ -105,18 +109,23 @@ class Clients:
 
     def start_load(self) -> None:
         """Start generating operations, unless the experiment has a script or a rate of 0."""
-        if self._settings.script or self._settings.rate == 0:
+        if self._settings.script or self.rate == 0:
             return
         self._is_load_running = True
-        if self._settings.rate is None:
+        if self.rate is None:
             self._start_closed_loop()
         else:
-            self._start_open_loop(self._settings.rate)
+            self._start_open_loop(self.rate)
 
     def send_scripted(self, invocation: Invocation) -> None:
         """Send one operation now. If it names no node, the nodes take turns."""
         node = self._nodes[self.tally.invoked % len(self._nodes)]
+        self.pending_probes += invocation.probe
         self._submit(DueOperation(invocation, self._clock.now_ns()), node)
+
+    def record_not_sent(self, invocation: Invocation, why: str) -> None:
+        """Record that an operation for a certain node is due now, but is not sent."""
+        self._record_not_sent(DueOperation(invocation, self._clock.now_ns()), self._nodes[0], why)
 
     def end_load(self) -> None:
         """Stop generating operations. Those under way may still end."""
@@ -143,7 +152,8 @@ class Clients:
     @property
     def is_idle(self) -> bool:
         """Whether no operation is under way and none is left to send."""
-        return not self.final_reads.unsent and not self._pool.pending()
+        is_delegate_busy = self.delegate is not None and self.delegate.running_count > 0
+        return not self.final_reads.unsent and not self._pool.pending() and not is_delegate_busy
 
     def has_pending_since(self, time_ns: int) -> bool:
         """Return whether an operation that was sent by then is still under way."""
@@ -302,6 +312,9 @@ class Clients:
         """Give an operation to a client of the node that it names, or else of `home`."""
         if due.invocation.node in self._nodes:
             home = due.invocation.node
+        if self.delegate and self.delegate.takes(due.invocation):
+            self.delegate.start(due.invocation, home)
+            return
         client = self._pool.acquire(home)
         if client is None:
             # The operation would wait for a client even if our timer had been on time. So its lag is no overhead.
@@ -311,8 +324,11 @@ class Clients:
 
     def _record_not_sent(self, due: DueOperation, home: str, why: str) -> None:
         """Record an operation that was due but is not sent. It has failed for certain."""
-        sender = self._pool.new_sender()
         node = due.invocation.node or home
+        if self.delegate and self.delegate.takes(due.invocation):
+            self.delegate.skip(node, why)
+            return
+        sender = self._pool.new_sender()
         self._log.record_invocation(sender, node, due.invocation, due.time_ns)
         self._record_outcome(sender, node, due.invocation, Outcome("fail", error=[NOT_SENT, why]))
 
@@ -334,7 +350,7 @@ class Clients:
         if self.final_reads.unsent:
             return DueOperation(self.final_reads.unsent.popleft(), now_ns)
 
-        is_closed_loop = self._is_load_running and self._settings.rate is None
+        is_closed_loop = self._is_load_running and self.rate is None
         if not is_closed_loop or client.is_spare:
             return None
         invocation = self._workload.next(client.number, self._random)
@@ -495,6 +511,18 @@ class DueOperation(NamedTuple):
     time_ns: int
     lag_ns: int = 0
     """How late chaosctl's timer was for it."""
+
+
+class Delegate(Protocol):
+    """Runs operations that consist of several requests, such as a scenario. It ends its probes in `pending_probes`."""
+
+    running_count: int
+
+    def takes(self, invocation: Invocation) -> bool: ...
+
+    def start(self, invocation: Invocation, node: str) -> None: ...
+
+    def skip(self, node: str, why: str) -> None: ...
 
 
 class OutcomeCallback(Protocol):

@@ -141,6 +141,25 @@ class NotTried(RunnerEvent):
     why: str
 
 
+class RateChosen(RunnerEvent):
+    """The file has no `workload.rate`, so the runner chose one from what the application served in the warm-up."""
+
+    rate: float
+
+
+class ScenarioLearned(RunnerEvent):
+    """The scenario has passed without faults, and its copies are part of the load."""
+
+    request_count: int
+    """How many requests of each copy count for the metrics."""
+
+
+class CopyFailed(RunnerEvent):
+    """A copy of the scenario failed under load, or met a server error."""
+
+    why: str
+
+
 class NotRecovered(RunnerEvent):
     """The runner gave up waiting for the system to serve again after the last fault."""
 

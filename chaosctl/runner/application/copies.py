@@ -1,0 +1,191 @@
+"""A scenario under load: each time that the workload chooses the operation `SCENARIO`, a new copy of it runs.
+
+Metrics count the requests of the copies. Every copy counts with the same ones, which the warm-up has learned. Those
+that it did not send because it failed early count as failed, and further ones, such as retries and polls, are probes.
+Otherwise an outage would cost one request per copy, and a copy that polls for lost work would improve availability.
+
+Recovery looks at whole copies: after a fault, new ones must pass again at each replica. A copy stays with its replica.
+"""
+
+from collections import Counter
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+
+from chaosctl.analysis.history.event_types.runner import CopyFailed, ScenarioLearned
+from chaosctl.analysis.history.records import Operation
+from chaosctl.experiment.model import WorkloadTable
+from chaosctl.runner.application.relay import Relay
+from chaosctl.runner.application.scenario import MAX_REQUESTS, Copy, Request
+from chaosctl.runner.health import Health
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.workloads.application import SCENARIO
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
+
+MAX_COPIES = 16
+"""Each copy is a process on the machine of the application. Beyond this number, only probes start."""
+
+WARM_UP_COPIES = 3
+
+SLOW_FACTOR = 5
+"""A copy is ended when it has taken this multiple of its usual time, and two timeouts of a request."""
+
+POLL_NS = 5 * NS_PER_MS
+
+
+@dataclass
+class _Course:
+    """How one copy went."""
+
+    sent: Counter[str] = field(default_factory=Counter)
+    errors: list[str] = field(default_factory=list)
+    """The requests that got a server error or no answer, each with what it got."""
+    hang: str = ""
+    """Why chaosctl has ended the copy, if it has."""
+
+
+@dataclass
+class Copies:
+    """Runs the copies for `Clients`, and tells `health` how they end. `hang_ns` is how long one may be silent."""
+
+    settings: WorkloadTable
+    relay: Relay
+    clients: Clients
+    health: Health
+    journal: Journal
+    clock: RunClock
+    nursery: trio.Nursery
+    hang_ns: int
+    running_count: int = 0
+    _usual_requests: Counter[str] = field(default_factory=Counter)
+    _max_length_s: float = float("inf")
+
+    def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
+        """Tell `health` about the operations of the file. A request of a scenario cannot be probed by itself."""
+        if "file" not in (invocation.extra or ()):
+            self.health.saw_outcome(invocation, node, sent_ns, row)
+
+    async def warm_up(self, nodes: tuple[str, ...]) -> None:
+        """Run copies one after the other, and learn their requests. Raises RunError if the scenario is not usable."""
+        for number in range(max(WARM_UP_COPIES, len(nodes))):
+            node = nodes[number % len(nodes)]
+            since_ns = self.clock.now_ns()
+            with closing(self._new_copy()) as copy:
+                course = await self._serve(copy, node, is_probe=False)
+                self._require_usable(copy, course, is_first=number == 0)
+                self._tell_health(copy, course, node, since_ns)
+            self._usual_requests = self._usual_requests & course.sent if number else course.sent
+        usual_s = (self.clock.now_ns() - since_ns) / NS_PER_S
+        self._max_length_s = SLOW_FACTOR * usual_s + 2 * self.settings.timeout
+        self.journal.event(ScenarioLearned, request_count=self._usual_requests.total())
+
+    def _require_usable(self, copy: Copy, course: _Course, *, is_first: bool) -> None:
+        if course.hang:
+            raise copy.hang_error(course.hang)
+        if course.errors:
+            advice = "See the application's stderr.log, or raise workload.timeout"
+            raise copy.error(f"fails without any fault: {course.errors[0]}", advice)
+        copy.require_passed(is_first=is_first)
+        if not course.sent:
+            raise copy.error("sends no request", "It must send them to $BASE_URL, which is {url} in its arguments")
+
+    # For `Clients`.
+
+    def takes(self, invocation: Invocation) -> bool:
+        return invocation.f == SCENARIO
+
+    def start(self, invocation: Invocation, node: str) -> None:
+        """Start a copy, unless too many run."""
+        if self.running_count >= MAX_COPIES and not invocation.probe:
+            self.skip(node, f"{MAX_COPIES} copies of the scenario were still running")
+            return
+        self.running_count += 1
+        self.nursery.start_soon(self._run_and_count, invocation, node)
+
+    def skip(self, node: str, why: str) -> None:
+        """Record the requests of a copy that was due, but does not start."""
+        self._record_unsent(self._usual_requests, node, why)
+
+    async def _run_and_count(self, invocation: Invocation, node: str) -> None:
+        await self.run(node, is_probe=invocation.probe)
+        self.running_count -= 1
+        self.clients.pending_probes -= invocation.probe
+
+    # One copy.
+
+    async def run(self, node: str, *, is_probe: bool = False) -> bool:
+        """Run a copy to its end, and return whether it has passed."""
+        since_ns = self.clock.now_ns()
+        with closing(self._new_copy()) as copy:
+            course = await self._serve(copy, node, is_probe=is_probe)
+            has_passed = self._tell_health(copy, course, node, since_ns)
+        if not has_passed and not is_probe:
+            self._record_unsent(self._usual_requests - course.sent, node, "the scenario did not get that far")
+        return has_passed
+
+    def _new_copy(self) -> Copy:
+        return Copy(self.settings.scenario or [], self.settings.folder, self.nursery)
+
+    async def _serve(self, copy: Copy, node: str, *, is_probe: bool) -> _Course:
+        """Pass on each request at once, until the copy ends or hangs."""
+        course = _Course()
+
+        async def pass_on(request: Request, *, is_extra: bool) -> None:
+            answer = await self.relay.send(request, node, is_probe=is_probe or is_extra)
+            if answer.is_error:
+                course.errors.append(f"{request.name} got {answer.status}")
+            request.respond(answer.response)
+
+        with trio.move_on_after(self._max_length_s) as time_limit:
+            async with trio.open_nursery() as requests:
+                while not course.hang and await self._has_next_request(copy, course):
+                    request = copy.requests.popleft()
+                    course.sent[request.name] += 1
+                    is_extra = self.journal.has_begun and course.sent[request.name] > self._usual_requests[request.name]
+                    requests.start_soon(partial(pass_on, request, is_extra=is_extra))
+                    if course.sent.total() > MAX_REQUESTS:
+                        course.hang = f"it had not ended after {MAX_REQUESTS} requests"
+        if time_limit.cancelled_caught:
+            course.hang = f"it had not ended after {self._max_length_s:.0f} s"
+        return course
+
+    async def _has_next_request(self, copy: Copy, course: _Course) -> bool:
+        def is_silent() -> bool:
+            return not copy.requests and copy.exit_status is None
+
+        await self.clock.wait_while(is_silent, timeout_ns=self.hang_ns + to_ns(self.settings.timeout), poll_ns=POLL_NS)
+        if is_silent():
+            course.hang = f"it sent no request for {self.hang_ns / NS_PER_S:g} s, and did not end"
+        return bool(copy.requests)
+
+    def _tell_health(self, copy: Copy, course: _Course, node: str, since_ns: int) -> bool:
+        """Report a copy as one operation, and return whether it has passed.
+
+        One that fails although all its requests were answered counts as refused. So a control run without faults tells
+        whether it has only used something up (refusals.py).
+        """
+        row = Operation(index=0, time=self.clock.now_ns(), process=0, type="ok", f=SCENARIO, node=node)
+        if why := _why_failed(copy, course):
+            row.type, row.error, row.refused = "fail", [why], not course.errors
+            if self.journal.has_begun:  # Before that, `choose_rate` may overload the application on purpose.
+                self.journal.event(CopyFailed, node=node, why=why)
+        self.health.saw_outcome(Invocation(SCENARIO, node=node), node, since_ns, row)
+        return row.type == "ok"
+
+    def _record_unsent(self, requests: Counter[str], node: str, why: str) -> None:
+        for name in requests.elements():
+            self.clients.record_not_sent(Invocation(name, node=node), why)
+
+
+def _why_failed(copy: Copy, course: _Course) -> str:
+    """Return why a copy has failed, or "" if it has passed. A server error counts even if the scenario ignores it."""
+    if course.errors or course.hang:
+        return course.errors[0] if course.errors else course.hang
+    if copy.exit_status:
+        return ": ".join([f"it ended with status {copy.exit_status}", *copy.last_output()[-1:]])
+    return ""

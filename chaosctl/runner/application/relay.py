@@ -1,0 +1,81 @@
+"""Sends one request to an application and awaits its answer, for trials and for the copies of a scenario under load."""
+
+from itertools import count
+from typing import NamedTuple
+
+import msgspec
+import trio
+
+from chaosctl.analysis.history.records import Operation
+from chaosctl.runner.application.scenario import Request
+from chaosctl.runner.cluster.members import Members
+from chaosctl.runner.workloads.application import ApplicationWorkload
+from chaosctl.runner.workloads.clients import Clients
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.adapter.http.messages import Response
+
+
+class Answer(NamedTuple):
+    """How a request ended."""
+
+    status: str
+    """The status of HTTP, or "no answer". An operation of the file has "ok", "refused" or "error"."""
+    row: Operation
+    response: Response | None
+
+    @property
+    def is_success(self) -> bool:
+        return self.row.type == "ok"
+
+    @property
+    def is_error(self) -> bool:
+        """Whether it is neither a success nor the "no" of a healthy application."""
+        return not self.row.is_answer
+
+
+class Relay:
+    """Has the clients send each request, so that it is an operation of the history, and faults apply to it."""
+
+    def __init__(self, workload: ApplicationWorkload, clients: Clients, members: Members) -> None:
+        self._workload = workload
+        self._clients = clients
+        self._members = members
+        self._file_numbers = count()
+        # By `id(invocation)`. Two attempts of one request may compare equal, so the invocation cannot be the key.
+        self._waiting: dict[int, trio.MemorySendChannel[Operation]] = {}
+        clients.on_outcome.append(self._saw_outcome)
+
+    async def send(self, request: Request, node: str, *, is_probe: bool = False) -> Answer:
+        """Send a request once. Metrics ignore a probe."""
+        if request.http is None:
+            row = await self._complete(Invocation(request.name, request.key, node=node, probe=is_probe))
+            return Answer("ok" if row.type == "ok" else "refused" if row.refused else "error", row, None)
+
+        file = self._members.data_directory(node).with_name(f"request-{next(self._file_numbers)}").absolute()
+        response_file = file.with_suffix(".response")
+        file.write_bytes(msgspec.msgpack.encode(request.http))
+        try:
+            files = {"file": str(file), "response_file": str(response_file)}
+            invocation = self._workload.of_scenario(request.name, request.key, node, files)
+            row = await self._complete(msgspec.structs.replace(invocation, probe=is_probe))
+            # The adapter may have got a response that a fault has then kept from the client.
+            has_response = row.type == "ok" or bool(row.error and str(row.error[-1]).startswith("status "))
+            if not has_response:
+                return Answer("no answer", row, None)
+            response = msgspec.msgpack.decode(response_file.read_bytes(), type=Response)
+            return Answer(str(response.status), row, response)
+        finally:
+            file.unlink()
+            response_file.unlink(missing_ok=True)
+
+    async def _complete(self, invocation: Invocation) -> Operation:
+        self._waiting[id(invocation)], outcome = trio.open_memory_channel[Operation](1)
+        try:
+            self._clients.send_scripted(invocation)
+            return await outcome.receive()
+        finally:
+            del self._waiting[id(invocation)]
+
+    def _saw_outcome(self, invocation: Invocation, _node: str, _sent_ns: int, row: Operation) -> None:
+        if waiting := self._waiting.get(id(invocation)):
+            waiting.send_nowait(row)
